@@ -43,6 +43,8 @@ mod escape;
 pub mod filter;
 #[cfg(feature = "server")]
 pub mod hcl;
+#[doc(hidden)]
+pub mod http2;
 pub mod index;
 pub mod instance;
 pub mod intention;

@@ -59,8 +59,8 @@ mod worker;
 pub use config::{
     CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig, Flags,
     Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests,
-    OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol, RouteConfig, RouteMatch, Selection,
-    ServiceConfig, Timeouts, UpstreamConfig, UpstreamTls,
+    OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol, RedirectConfig, RouteConfig,
+    RouteMatch, Selection, ServiceConfig, Timeouts, TrustedEdge, UpstreamConfig, UpstreamTls,
 };
 pub use error::Error;
 pub use ports::inherited::Inherited;

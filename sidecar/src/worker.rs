@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderValue;
-use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
+use crate::clients::capacity::Capacity;
 use crate::clients::connection::{ConnectionState, ConnectionTracker};
 use crate::clients::outside::OutsideConnection;
 use crate::config::Timeouts;
@@ -45,8 +45,8 @@ pub(crate) struct Worker {
     pub(crate) tasks: TaskTracker,
     /// Sweeps since the start, used as a coarse clock.
     pub(crate) ticks: AtomicU64,
-    /// One permit for each connection that may be open, shared by all workers.
-    pub(crate) permits: Arc<Semaphore>,
+    /// The room for connections, shared by all workers.
+    pub(crate) capacity: Arc<Capacity>,
     /// Whether responses ask their clients to close the connection.
     pub(crate) draining: AtomicBool,
     /// Whether the inbound port delivers no further requests, because the application or its
@@ -83,7 +83,7 @@ impl Worker {
     /// Builds the state of a worker, without starting its thread.
     pub(crate) fn new(
         timeouts: &Timeouts,
-        permits: Arc<Semaphore>,
+        capacity: Arc<Capacity>,
         log: Arc<AccessLog>,
         trace_sample: Option<u8>,
     ) -> Worker {
@@ -93,7 +93,7 @@ impl Worker {
             tunnels: Tunnels::default(),
             tasks: TaskTracker::new(),
             ticks: AtomicU64::new(0),
-            permits,
+            capacity,
             draining: AtomicBool::new(false),
             application_ending: AtomicBool::new(false),
             closed: ClosedPorts::default(),

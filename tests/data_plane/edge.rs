@@ -178,7 +178,7 @@ fn the_log_names_a_load_balancer_that_sends_no_proxy_header() {
 }
 
 #[test]
-fn an_expired_certificate_and_a_broken_file_are_problems() {
+fn an_expired_or_missing_certificate_and_a_broken_file_are_problems() {
     let node = Node::dev();
     let directory = tempfile::tempdir().unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
@@ -191,8 +191,16 @@ fn an_expired_certificate_and_a_broken_file_are_problems() {
     let directory = directory.path().to_str().unwrap();
     let _edge = start_edge(
         &node,
-        &["--listen", "0", "--route", "*=web", "--cert-dir", directory],
+        &[
+            "--listen",
+            "0",
+            "--route",
+            "www.test=web",
+            "--cert-dir",
+            directory,
+        ],
     );
     until_problem(&node, "certificate for shop.test of edge");
+    until_problem(&node, "www.test has a route, but no certificate");
     until_problem(&node, "other.crt: it is not in the PEM format");
 }

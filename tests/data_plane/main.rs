@@ -9,6 +9,7 @@
 //! | `one_command` | `run` with chosen ports, callers without a port, outside services, and a start that waits |
 //! | `login`, `pod` | logins, the hooks of a pod, and what the sidecar takes from one |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
+//! | `edge`, `visitors` | an edge with its entry and its problems; with Chromium, Express and a crowd |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
 //! | `matrix` | each way to call with each feature |
@@ -48,3 +49,4 @@ mod shards;
 mod sidecar;
 mod traces;
 mod upstreams;
+mod visitors;

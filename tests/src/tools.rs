@@ -87,6 +87,7 @@ pub const NPM: Tool = Tool::new(
     "npm",
     Source::Npm(&[
         "consul@2.0.1",
+        "express@5.1.0",
         "@grpc/grpc-js@1.14.7",
         "@grpc/grpc-js-xds@1.14.1",
         "playwright-core@1.66.1",
@@ -104,6 +105,14 @@ pub const GO_CLIENTS: Tool = Tool::new("go-clients", Source::GoProject("tests/in
 pub const CONSUL_TEMPLATE: Tool = Tool::new(
     "consul-template",
     Source::GoModule("github.com/hashicorp/consul-template", "v0.41.1"),
+);
+/// The conformance tests of HTTP/2, in the last version that Go can install.
+pub const H2SPEC: Tool = Tool::new(
+    "h2spec",
+    Source::GoModule(
+        "github.com/summerwind/h2spec/cmd/h2spec",
+        "v2.2.1+incompatible",
+    ),
 );
 /// The Spring application.
 pub const SPRING: Tool = Tool::new("spring", Source::MavenProject("tests/interop/spring"));

@@ -33,7 +33,7 @@ const EDGE: [&str; 4] = [
     "sidecar/src/clients/usage.rs",
     "sidecar/src/config/edge.rs",
     "sidecar/src/edge/",
-    "sidecar/src/listeners/connection.rs",
+    "sidecar/src/listeners/http_settings.rs",
 ];
 
 /// The constants of the control node and of the edge, by `path#NAME`.

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_proto::http2::STREAM_ERRORS_MAX;
 use futures_util::FutureExt as _;
 use http::header::HOST;
 use http::{Request, Response, Uri, Version};
@@ -70,6 +71,7 @@ impl Sender {
         let mut builder = Builder::new(tasks.clone());
         builder.initial_stream_window_size(settings.stream_window);
         builder.initial_connection_window_size(settings.connection_window);
+        builder.max_local_error_reset_streams(STREAM_ERRORS_MAX);
         if let Some(ping) = settings.ping {
             builder
                 .timer(TokioTimer::new())

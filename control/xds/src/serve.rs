@@ -8,6 +8,7 @@ use std::time::Duration;
 use callboard_cluster::StreamHandler;
 use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
+use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -197,6 +198,8 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let serving = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
+        .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
+        .max_local_error_reset_streams(STREAM_ERRORS_MAX)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(WINDOW)
         .max_send_buf_size(SEND_BUFFER_MAX)

@@ -96,6 +96,19 @@ pub struct CookieConfig {
     pub path: String,
 }
 
+impl CookieConfig {
+    /// Returns the path for `Set-Cookie`. Without one, a browser would send the cookie only below
+    /// the page at which it has entered the site.
+    #[must_use]
+    pub fn path_or_root(&self) -> &str {
+        if self.path.is_empty() {
+            "/"
+        } else {
+            &self.path
+        }
+    }
+}
+
 impl LoadBalancer {
     /// Validates the `LoadBalancer` field of a `service-resolver` entry. The policy must be known,
     /// or empty to let the client choose. Settings for another policy are refused, because they

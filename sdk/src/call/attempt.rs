@@ -313,6 +313,9 @@ impl<T> AttemptSettings<'_, T> {
                 None => set_host(request, Scheme::HTTP, authority, protocol),
             }
         }
+        if let Some(spelling) = &self.plan.spelling {
+            spelling.write(request, self.plan.is_in_mesh(&open.picked));
+        }
 
         let method = request.method().clone();
         open.add_headers(&method, request.headers_mut(), self.plan.limits.deadline);

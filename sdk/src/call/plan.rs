@@ -25,7 +25,7 @@ use crate::endpoint::{CallRecord, ClientId, EndedCall, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
-use crate::route::{CallView, Chosen, SourceAddress};
+use crate::route::{CallView, Chosen, SourceAddress, Spelling};
 
 /// The hash of a call for consistent hashing, in the extensions of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +95,8 @@ pub(crate) struct CallPlan<'a> {
     pub(super) begun: Instant,
     pub(super) span: CallSpan,
     pub(super) addresses: TriedAddresses,
+    /// In a box, because few calls have one.
+    pub(super) spelling: Option<Box<Spelling>>,
     /// The rules of the service and what they chose for this call; none without rules.
     chosen: Option<(&'a ResolvedRules, Chosen<'a>)>,
 }
@@ -143,6 +145,7 @@ impl<'a> CallPlan<'a> {
             begun: Instant::now(),
             span: CallSpan::new(&destination.balancer, head),
             addresses: TriedAddresses::default(),
+            spelling: head.and_then(|head| head.extensions.get().cloned().map(Box::new)),
             chosen: None,
         };
         if let Some(rules) = rules {
@@ -176,9 +179,23 @@ impl<'a> CallPlan<'a> {
         let chosen = choose(resolved, subject, self.pick_request.hashed());
 
         if let Subject::Request(head) = subject {
+            self.spelling.take_if(|spelling| {
+                let as_spelled = CallView {
+                    method: &head.method,
+                    uri: &spelling.original,
+                    headers: &head.headers,
+                    source: None,
+                };
+                resolved.rules.route_of(&as_spelled) != chosen.route
+            });
+
             chosen.change_request(&mut head.headers);
             if let Some(rewrite) = &chosen.action.rewrite {
                 rewrite.apply(&mut head.uri);
+                if let Some(spelling) = &mut self.spelling {
+                    rewrite.apply(&mut spelling.normal);
+                    rewrite.apply(&mut spelling.original);
+                }
             }
         }
 
@@ -230,6 +247,11 @@ impl<'a> CallPlan<'a> {
             .alternatives(chosen)
             .find(|target| !is_tried(*target))
             .map(|target| self.target_at(resolved, target))
+    }
+
+    /// Returns whether the intentions of its service decide about the requests to an endpoint.
+    pub(super) fn is_in_mesh(&self, picked: &PickGuard) -> bool {
+        picked.endpoint().mesh_service.is_some() || self.settings.pool.dialer.is_mesh()
     }
 
     /// Returns whether a request that a server did not deliver goes to another endpoint.

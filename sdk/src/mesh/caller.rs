@@ -19,7 +19,7 @@ use tracing::warn;
 use super::identity::Mesh;
 use super::prepare::prepare;
 use super::rbac::Refusal;
-use crate::route::CallView;
+use crate::route::{CallView, Spelling};
 
 /// How long a denied request may stay open before its connection is closed.
 const DENIAL_GRACE: Duration = Duration::from_secs(1);
@@ -112,6 +112,7 @@ impl Caller {
     pub fn admit<B>(&self, request: &mut Request<B>) -> Result<Admission, Refusal> {
         let settings = self.0.mesh.shared.settings.incoming_http();
         prepare(request, settings, &self.0.peer.header).ok_or(Refusal::Malformed)?;
+        let spelling = Spelling::take(request).filter(|_| !settings.merges_slashes);
 
         // The head is copied, because it is needed again when the intentions change.
         let head = (
@@ -119,10 +120,22 @@ impl Caller {
             request.uri().clone(),
             request.headers().clone(),
         );
-        self.open(OpenCall {
+        let admission = self.open(OpenCall {
             head: Some(head),
             ..OpenCall::default()
-        })
+        })?;
+
+        if let Some(Spelling { original, .. }) = spelling {
+            let as_spelled = CallView {
+                uri: &original,
+                ..CallView::of(request)
+            };
+            let intentions = &self.0.mesh.shared.intentions;
+            if intentions.allows_as_spelled(self.service(), &as_spelled) {
+                *request.uri_mut() = original;
+            }
+        }
+        Ok(admission)
     }
 
     /// Decides about the connection as a whole.

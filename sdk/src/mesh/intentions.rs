@@ -154,6 +154,13 @@ impl Intentions {
             None => Err(Refusal::Default),
         }
     }
+
+    pub(super) fn allows_as_spelled(&self, caller: &str, call: &CallView<'_>) -> bool {
+        let policy = &self.state.borrow().policy;
+        policy
+            .as_ref()
+            .is_some_and(|policy| policy.allows_as_spelled(caller, call))
+    }
 }
 
 impl fmt::Debug for Intentions {

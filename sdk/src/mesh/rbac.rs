@@ -204,6 +204,22 @@ impl RbacPolicy {
 
     /// Authorizes a request, or a whole connection if `call` is none.
     pub(super) fn check(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
+        // `Intentions::check` may pass a request whose path is not normalized yet.
+        self.decide(caller, call, |path| normal_path(path, false))
+    }
+
+    /// Returns whether a request is allowed whether or not its server decodes the path.
+    pub(super) fn allows_as_spelled(&self, caller: &str, call: &CallView<'_>) -> bool {
+        let undecoded = self.decide(caller, Some(call), |path| path.into());
+        undecoded.is_ok() && self.check(caller, Some(call)).is_ok()
+    }
+
+    fn decide(
+        &self,
+        caller: &str,
+        call: Option<&CallView<'_>>,
+        read_path: fn(&str) -> Cow<'_, str>,
+    ) -> Result<(), Refusal> {
         let intention = self
             .callers
             .iter()
@@ -214,9 +230,8 @@ impl RbacPolicy {
             Some((_, Decision::ByRequest(permissions))) => permissions,
         };
 
-        // `Intentions::check` may pass a request whose path is not normalized yet.
         let call = call.ok_or(Refusal::NotHttp)?;
-        let path = normal_path(call.uri.path(), false);
+        let path = read_path(call.uri.path());
 
         // The first matching permission decides. Without one the default applies, and not an
         // intention of lower precedence.

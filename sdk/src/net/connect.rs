@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::http2::STREAM_ERRORS_MAX;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 
@@ -146,6 +147,7 @@ pub(super) async fn http2<B: RequestBody>(
         .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(HEADERS_MAX)
+        .max_local_error_reset_streams(STREAM_ERRORS_MAX)
         .keep_alive_interval(ping.interval)
         .keep_alive_timeout(ping.timeout)
         .keep_alive_while_idle(ping.while_idle)

@@ -48,10 +48,7 @@ impl NewCookie {
         if let Some(ttl) = self.ttl {
             text.push_str(&format!("; Max-Age={}", ttl.as_secs()));
         }
-        if !self.path.is_empty() {
-            text.push_str(&format!("; Path={}", self.path));
-        }
-        text.push_str("; HttpOnly");
+        text.push_str(&format!("; Path={}; HttpOnly", self.path));
         HeaderValue::try_from(text).ok()
     }
 }
@@ -130,7 +127,7 @@ impl HashSource {
         has_lifetime.then(|| NewCookie {
             name: name.clone(),
             value,
-            path: config.path.clone(),
+            path: config.path_or_root().to_owned(),
             ttl: config.ttl.positive(),
         })
     }

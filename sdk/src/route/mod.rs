@@ -18,6 +18,7 @@ mod matcher;
 mod normal_path;
 mod retry;
 mod rules;
+mod spelling;
 mod split;
 mod subset;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use self::{
     hash::{Hashes, NewCookie},
     matcher::Matcher,
     rules::{Action, Algorithm, Chosen, Rules, Target},
+    spelling::Spelling,
     split::Split,
     subset::Subset,
 };

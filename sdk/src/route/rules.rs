@@ -169,6 +169,13 @@ impl Rules {
         self.choose_among(call, hash, turn, |_| true)
     }
 
+    /// Returns the position of the first route that matches. The last one matches every call.
+    pub(crate) fn route_of(&self, call: &CallView<'_>) -> usize {
+        let mut routes = self.routes.iter();
+        let matching = routes.position(|(matcher, _)| matcher.matches(call));
+        matching.unwrap_or(self.routes.len() - 1)
+    }
+
     /// Returns whether `other` may take the share of a split that `target` cannot serve.
     pub(crate) fn may_stand_in(&self, other: usize, target: usize) -> bool {
         !self.strict_subsets[target]
@@ -189,10 +196,7 @@ impl Rules {
         turn: u64,
         has_usable_endpoint: impl Fn(usize) -> bool,
     ) -> Chosen<'_> {
-        // The first route that matches applies. The last one matches every call.
-        let mut routes = self.routes.iter();
-        let matching = routes.position(|(matcher, _)| matcher.matches(call));
-        let route = matching.unwrap_or(self.routes.len() - 1);
+        let route = self.route_of(call);
         let (_, action) = &self.routes[route];
 
         // Calls with the same hash take the same branch, so a user does not alternate between

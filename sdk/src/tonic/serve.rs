@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use axum::extract::ConnectInfo;
 use axum::serve::Listener;
 use bytes::Bytes;
+use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use futures_util::{FutureExt, Stream, TryFutureExt, stream};
 use http::{Request, Response};
 use tokio::net::TcpListener;
@@ -41,7 +42,10 @@ use crate::error::Cause;
 /// # }
 /// ```
 pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
-    serve_with(listener, routes, Server::builder())
+    let server = Server::builder()
+        .http2_max_pending_accept_reset_streams(Some(EARLY_RESETS_MAX))
+        .http2_max_local_error_reset_streams(Some(STREAM_ERRORS_MAX));
+    serve_with(listener, routes, server)
 }
 
 /// Describes a server as [`serve`] does, with the settings and layers of tonic's builder. As always

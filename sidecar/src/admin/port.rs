@@ -4,6 +4,7 @@
 //! their limit of connections, or have closed for a shutdown.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +15,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::Semaphore;
 
 use super::response::Body;
+use crate::clients::proxy_protocol;
 use crate::clients::request_body::RequestBody;
-use crate::ports::socket::Listener;
+use crate::ports::socket::{Listener, Socket};
 
 /// Connections served at once; further ones wait.
 const CONNECTIONS_MAX: usize = 64;
@@ -53,19 +55,35 @@ where
         };
 
         let respond = respond.clone();
-        let service = service_fn(move |request| {
-            // No path reads a body. This wrapper discards it, so that the response is not lost.
-            let response = respond(RequestBody::of(request, None), is_local);
-            async move { Ok::<_, Infallible>(response.await) }
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .serve_connection(TokioIo::new(socket), service);
         tokio::spawn(async move {
-            // A client that disconnects is not an error.
-            let _ = connection.await;
+            // A client that disconnects or stays silent is not an error.
+            let _ = serve_connection(socket, is_local, respond).await;
             drop(permit);
         });
     }
+}
+
+async fn serve_connection<F>(
+    mut socket: Socket,
+    is_local: bool,
+    respond: impl Fn(Request<RequestBody>, bool) -> F,
+) -> io::Result<()>
+where
+    F: Future<Output = Response<Body>>,
+{
+    // A load balancer sends its header with health checks too. Its clients are never local.
+    let is_relayed =
+        tokio::time::timeout(HEADER_TIMEOUT, proxy_protocol::skip(&mut socket)).await??;
+    let is_local = is_local && !is_relayed;
+
+    let service = service_fn(move |request| {
+        // No path reads a body. This wrapper discards it, so that the response is not lost.
+        let response = respond(RequestBody::of(request, None), is_local);
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .serve_connection(TokioIo::new(socket), service);
+    connection.await.map_err(io::Error::other)
 }

@@ -16,6 +16,8 @@ use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text, with_type};
 use super::{live, port, requests, state};
+use crate::clients::capacity::Capacity;
+use crate::clients::limits::Limit;
 use crate::clients::request_body::RequestBody;
 use crate::edge::status::EdgeStatus;
 use crate::ports::socket::Listener;
@@ -31,6 +33,8 @@ pub(crate) struct Admin {
     pub(crate) directory: Arc<Directory>,
     /// The workers.
     pub(crate) workers: Vec<Arc<Worker>>,
+    /// Their room for connections.
+    pub(crate) capacity: Arc<Capacity>,
     /// The local application's registration.
     pub(crate) registration: ApplicationReadiness,
     /// The probe of that application.
@@ -175,6 +179,9 @@ impl Admin {
         let scrape = Scrape {
             upstreams: upstreams.iter().map(|upstream| upstream.view()).collect(),
             workers: counters.collect(),
+            limits: Limit::ALL
+                .map(|limit| (limit, self.capacity.reached.times(limit)))
+                .into(),
             log_dropped: self.log.dropped(),
             ready: self.unready().is_empty(),
         };

@@ -121,6 +121,8 @@ pub(crate) struct ClientIo {
     /// Whether hyper has no bytes of an earlier response left to write.
     flushed: bool,
     half_closed: Option<HalfClosed>,
+    /// With HTTP/2, hyper always reads, and so notices a client that leaves.
+    is_http2: bool,
 }
 
 impl ClientIo {
@@ -149,8 +151,14 @@ impl ClientIo {
             interim: Bytes::new(),
             flushed: true,
             half_closed: None,
+            is_http2: protocol == ClientProtocol::Http2,
         };
         Ok(Some((protocol, io)))
+    }
+
+    /// Records reads and writes in another state from now on.
+    pub(crate) fn report_to(&mut self, state: Arc<ConnectionState>) {
+        self.state = state;
     }
 
     /// Returns the connection after HTTP has ended on it, and the bytes that were read but not
@@ -339,7 +347,8 @@ impl Write for ClientIo {
         // hyper flushes whenever it is polled and has nothing left to write.
         self.flushed = true;
         ready!(self.poll_interim(cx))?;
-        if self.state.is_waiting()
+        if !self.is_http2
+            && self.state.is_waiting()
             && let Poll::Ready(Err(error)) = self.poll_left(cx)
         {
             return Poll::Ready(Err(error));

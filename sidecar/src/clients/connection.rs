@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::task::{Context, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::interim::Interim;
+use super::limits::{Limit, ReachedLimits};
 use super::tunnel_state::TunnelState;
 
 /// Tells a connection whether to close.
@@ -38,6 +39,8 @@ pub(crate) struct ConnectionState {
     activity: AtomicU32,
     /// Bytes arrived while no request was in flight: a request head has begun.
     head: AtomicBool,
+    /// The client has sent anything at all.
+    has_received: AtomicBool,
     /// Request bodies that have not been read to their end. After an early response, one may
     /// outlast the next head.
     uploads: AtomicU32,
@@ -47,6 +50,10 @@ pub(crate) struct ConnectionState {
     blocked: AtomicBool,
     /// Whether the task of the connection is woken by the next signal.
     registered: AtomicBool,
+    /// When the connection was opened, or its client last took bytes.
+    used_at: Mutex<Option<Instant>>,
+    /// Its place is needed for a new connection.
+    evicted: AtomicBool,
     /// The 1xx responses for the client.
     pub(crate) interim: Interim,
     /// What is in flight, if the connection is a tunnel.
@@ -89,6 +96,10 @@ impl ConnectionState {
     /// Records an attempt to write to the client, and whether it took the bytes.
     #[inline]
     pub(crate) fn record_write(&self, is_taken: bool) {
+        if is_taken {
+            *self.used_at.lock() = Some(Instant::now());
+        }
+
         let is_blocked = !is_taken;
         if self.blocked.load(Ordering::Relaxed) != is_blocked {
             self.blocked.store(is_blocked, Ordering::Relaxed);
@@ -108,6 +119,13 @@ impl ConnectionState {
     /// Records received bytes.
     #[inline]
     pub(crate) fn received(&self) {
+        self.has_received.store(true, Ordering::Relaxed);
+        self.expect_head();
+    }
+
+    /// Starts the time for a request head, unless a request is in flight.
+    #[inline]
+    pub(crate) fn expect_head(&self) {
         if self.busy.load(Ordering::Relaxed) == 0 {
             self.head.store(true, Ordering::Relaxed);
         }
@@ -137,8 +155,26 @@ impl ConnectionState {
     }
 
     /// Returns whether no request is in flight.
-    fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.busy.load(Ordering::Relaxed) == 0
+    }
+
+    /// Returns since when the connection has had nothing to do; none if it is in use or closing.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        let is_unused = self.is_idle()
+            && !self.blocked.load(Ordering::Relaxed)
+            && self.signal() == ShutdownSignal::Run;
+        self.used_at.lock().filter(|_| is_unused)
+    }
+
+    /// Closes the connection at once, or after a request that has just arrived.
+    pub(super) fn evict(&self) {
+        self.evicted.store(true, Ordering::Relaxed);
+        self.send(ShutdownSignal::Finish);
+    }
+
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.evicted.load(Ordering::Relaxed)
     }
 
     /// Returns a number that changes with every activity.
@@ -263,7 +299,10 @@ impl ConnectionTracker {
 
     /// Adds a connection. It is removed once its state is not referenced elsewhere.
     pub(crate) fn add(&self, kind: ConnectionKind) -> Arc<ConnectionState> {
-        let state = Arc::new(ConnectionState::default());
+        let state = Arc::new(ConnectionState {
+            used_at: Mutex::new(Some(Instant::now())),
+            ..ConnectionState::default()
+        });
         let mut rows = self.rows.lock();
 
         // The signal is read under the lock, so that a concurrent `send` cannot miss this row.
@@ -286,21 +325,21 @@ impl ConnectionTracker {
 
     /// Checks every connection: removes closed ones, and signals those that were idle or sent an
     /// incomplete request head for too long.
-    pub(crate) fn sweep(&self) {
+    pub(crate) fn sweep(&self, reached: &ReachedLimits) {
         let is_closing = self.signal.load(Ordering::Relaxed) != ShutdownSignal::Run as u8;
         self.rows.lock().retain_mut(|row| {
             // Only the tracker holds the state: the connection has ended.
             if Arc::strong_count(&row.state) == 1 {
                 return false;
             }
-            self.enforce_time_limits(row, is_closing);
+            self.enforce_time_limits(row, is_closing, reached);
             true
         });
     }
 
     /// Counts one sweep for an open connection, and signals it if it has exceeded a time limit.
     /// `is_closing` is true during a shutdown.
-    fn enforce_time_limits(&self, row: &mut Row, is_closing: bool) {
+    fn enforce_time_limits(&self, row: &mut Row, is_closing: bool, reached: &ReachedLimits) {
         let activity = row.state.activity();
         let was_active = activity != row.activity;
         row.activity = activity;
@@ -324,6 +363,13 @@ impl ConnectionTracker {
         let drop_after = self.quiet_sweeps_max.saturating_add(u32::from(!is_busy));
         let is_head_late = row.head_sweeps > self.head_sweeps_max;
         let ignores_shutdown = is_closing && row.quiet_sweeps > SILENT_MAX && !is_blocked;
+        // A browser opens connections that it never uses, which is no reason for a warning.
+        if is_head_late
+            && row.state.has_received.load(Ordering::Relaxed)
+            && row.state.signal() != ShutdownSignal::Drop
+        {
+            reached.record(Limit::HeadTime);
+        }
         if is_head_late || row.quiet_sweeps > drop_after || ignores_shutdown {
             row.state.send(ShutdownSignal::Drop);
         } else if row.quiet_sweeps > self.quiet_sweeps_max {
@@ -386,7 +432,7 @@ mod tests {
         let state = tracker.add(ConnectionKind::Http1);
         let orders: Vec<ShutdownSignal> = (0..7)
             .map(|_| {
-                tracker.sweep();
+                tracker.sweep(&ReachedLimits::default());
                 state.signal()
             })
             .collect();
@@ -400,12 +446,12 @@ mod tests {
         let state = tracker.add(ConnectionKind::Http1);
         let busy = RequestGuard::new(&state);
         for _ in 0..100 {
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(state.signal(), ShutdownSignal::Run);
         drop(busy);
         for _ in 0..5 {
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(
             state.signal(),
@@ -423,11 +469,11 @@ mod tests {
             state.record_write(false);
             state.record_write(true);
             state.record_write(false);
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(state.signal(), ShutdownSignal::Run, "it reads slowly");
         for _ in 0..6 {
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(state.signal(), ShutdownSignal::Drop);
     }
@@ -440,7 +486,7 @@ mod tests {
         slow.received();
         other.received();
         for _ in 0..3 {
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(
             (slow.signal(), other.signal()),
@@ -455,12 +501,12 @@ mod tests {
         let waiting = tracker.add(ConnectionKind::Http2);
         let _busy = RequestGuard::new(&waiting);
         for _ in 0..60 {
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         tracker.send(ShutdownSignal::Finish);
-        tracker.sweep();
+        tracker.sweep(&ReachedLimits::default());
         assert_eq!(silent.signal(), ShutdownSignal::Finish);
-        tracker.sweep();
+        tracker.sweep(&ReachedLimits::default());
         assert_eq!(
             (silent.signal(), waiting.signal()),
             (ShutdownSignal::Drop, ShutdownSignal::Finish)
@@ -485,11 +531,11 @@ mod tests {
         let state = tracker.add(ConnectionKind::Http2);
         for _ in 0..100 {
             state.record_activity();
-            tracker.sweep();
+            tracker.sweep(&ReachedLimits::default());
         }
         assert_eq!(state.signal(), ShutdownSignal::Run);
         drop(state);
-        tracker.sweep();
+        tracker.sweep(&ReachedLimits::default());
         assert!(tracker.rows.lock().is_empty());
     }
 }

@@ -49,16 +49,40 @@ impl SocketAddresses {
     }
 }
 
-/// Reads the header, and nothing that follows it. None when the sender opened the connection for
-/// itself.
-pub(crate) async fn read(socket: &mut Socket) -> io::Result<Option<SocketAddresses>> {
+/// What a load balancer states about its client.
+#[derive(Default)]
+pub(crate) struct Stated {
+    /// None when it has opened the connection for itself.
+    pub(crate) ends: Option<SocketAddresses>,
+    /// Whether the client has used TLS, which the load balancer has ended.
+    pub(crate) is_tls: bool,
+}
+
+/// Skips the header of an HTTP connection that may lack one. Returns whether it had one.
+pub(crate) async fn skip(socket: &mut Socket) -> io::Result<bool> {
+    let Socket::Tcp(stream) = &socket else {
+        return Ok(false);
+    };
+
+    // A sender has to write the header in one piece.
+    let mut first = [0; 5];
+    stream.peek(&mut first).await?;
+    let has_header = matches!(&first, b"PROXY" | b"\r\n\r\n\0");
+    if has_header {
+        read(socket).await?;
+    }
+    Ok(has_header)
+}
+
+/// Reads the header, and nothing that follows it.
+pub(crate) async fn read(socket: &mut Socket) -> io::Result<Stated> {
     match tokio::time::timeout(HEADER_TIMEOUT, read_header(socket)).await {
         Ok(read) => read,
         Err(_elapsed) => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
-async fn read_header(socket: &mut Socket) -> io::Result<Option<SocketAddresses>> {
+async fn read_header(socket: &mut Socket) -> io::Result<Stated> {
     let mut header = Vec::with_capacity(128);
     while !is_whole(&header) {
         // Byte by byte, because the next protocol begins after the header.
@@ -67,7 +91,29 @@ async fn read_header(socket: &mut Socket) -> io::Result<Option<SocketAddresses>>
             return Err(malformed("it is too long"));
         }
     }
-    addresses(&HeaderResult::parse(&header))
+
+    let parsed = HeaderResult::parse(&header);
+    Ok(Stated {
+        ends: addresses(&parsed)?,
+        is_tls: states_tls(&parsed),
+    })
+}
+
+fn states_tls(parsed: &HeaderResult<'_>) -> bool {
+    /// `PP2_CLIENT_SSL`, in the first byte of the field.
+    const CLIENT_TLS: u8 = 0x01;
+
+    let HeaderResult::V2(Ok(header)) = parsed else {
+        return false;
+    };
+    let mut fields = header.tlvs().map_while(Result::ok);
+    let tls = fields.find(|field| field.kind == u8::from(v2::Type::SSL));
+    tls.is_some_and(|field| {
+        field
+            .value
+            .first()
+            .is_some_and(|flags| flags & CLIENT_TLS != 0)
+    })
 }
 
 /// Returns whether a header is complete: version 1 is a line, and version 2 states its length.

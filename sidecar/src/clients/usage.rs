@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::capacity::Closable;
+use super::limits::{Limit, ReachedLimits};
+
 /// The requests that a client may cancel before their responses. Each costs an instance some work
 /// and, over HTTP/2, its client next to nothing.
 const CANCELLED_MAX: u32 = 500;
@@ -25,6 +28,7 @@ pub(crate) struct Usage {
     connections: AtomicU32,
     requests: AtomicU32,
     cancelled: AtomicU32,
+    pub(crate) closable: Closable,
     /// Held while a worker signs a handshake for this client.
     pub(crate) signing: tokio::sync::Mutex<()>,
 }
@@ -66,9 +70,25 @@ impl Clients {
 }
 
 impl Usage {
-    /// Counts a new connection; none if the client has `max` already.
-    pub(crate) fn connect(self: Arc<Usage>, max: u32) -> Option<ConnectionSlot> {
-        add_within(&self.connections, max).then(|| ConnectionSlot(self))
+    /// Counts a new connection. If the client has `max` already, it replaces an idle one, because
+    /// many users may share an address. Returns none if there is no such connection.
+    pub(crate) fn connect(
+        self: Arc<Usage>,
+        max: u32,
+        reached: &ReachedLimits,
+    ) -> Option<ConnectionSlot> {
+        if add_within(&self.connections, max) {
+            return Some(ConnectionSlot(self));
+        }
+        reached.record(Limit::ClientConnections);
+
+        // A client does not repeat the first request of a connection.
+        let has_closed = self
+            .closable
+            .close_longest_idle(1, |state, _| state.activity() > 0);
+        // The replaced connections count until their workers have closed them.
+        let is_admitted = has_closed && add_within(&self.connections, max.saturating_mul(2));
+        is_admitted.then(|| ConnectionSlot(self))
     }
 
     /// Counts a new request, of which the client may have `max` in flight.
@@ -120,7 +140,11 @@ mod tests {
     #[test]
     fn a_network_of_ipv6_shares_its_connections() {
         let clients = Clients::default();
-        let connect = |address: &str| clients.usage_of(address.parse().unwrap()).connect(1);
+        let connect = |address: &str| {
+            clients
+                .usage_of(address.parse().unwrap())
+                .connect(1, &ReachedLimits::default())
+        };
 
         let first = connect("2001:db8::1").unwrap();
         assert!(connect("2001:db8::2").is_none());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
+use super::edge::EdgeConfig;
 use super::route::{RouteConfig, RouteMatch};
 use super::selection::InvalidFilter;
 use super::service::missing_port;
@@ -51,6 +52,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
     check_upstreams(&config.upstreams)?;
     if let Some(edge) = &config.edge {
         check_routes(&edge.routes)?;
+        check_redirects(edge)?;
     }
     check_variables(config)?;
     check_addresses(config)
@@ -175,6 +177,24 @@ fn check_routes(routes: &[RouteConfig]) -> Result<(), Error> {
         if is_http && routes[..index].iter().any(|other| other.from == *from) {
             return Err(Error::usage(format!("route {from} is given twice")));
         }
+    }
+    Ok(())
+}
+
+fn check_redirects(edge: &EdgeConfig) -> Result<(), Error> {
+    let mut taken: Vec<_> = edge.routes.iter().map(|route| route.from.clone()).collect();
+    for redirect in &edge.redirects {
+        if edge.listen.is_none() && !edge.follows_entry() {
+            return Err(Error::usage(format!(
+                "redirect {redirect} needs the port of an HTTP route"
+            )));
+        }
+
+        let from = redirect.taken();
+        if taken.contains(&from) {
+            return Err(Error::usage(format!("route {from} is given twice")));
+        }
+        taken.push(from);
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::address::{ListenAddress, all_addresses};
 use super::calls::{CallConfig, CallsLayer};
+use super::redirect::RedirectConfig;
 use super::route::{RouteConfig, RouteMatch};
 use super::upstream::Protocol;
 use super::upstream_layer::UpstreamLayer;
@@ -37,6 +38,8 @@ pub struct EdgeConfig {
     pub cert_dir: Option<PathBuf>,
     /// The routes. Without any, the `ingress-gateway` entry of the sidecar's name has them.
     pub routes: Vec<RouteConfig>,
+    /// The routes that redirect. They apply at the HTTP ports of that entry too.
+    pub redirects: Vec<RedirectConfig>,
     /// The address at which the ports of that entry listen.
     pub bind: IpAddr,
     /// How the services of that entry are called.
@@ -77,6 +80,11 @@ pub(crate) struct EdgeLayer {
     /// the listeners of the `ingress-gateway` entry with the name of `service`.
     #[serde(default)]
     pub(super) routes: Vec<TextOrTable<RouteConfig, RouteLong>>,
+    /// Routes that redirect with status 308, each as a text such as `www.example.com=example.com`.
+    /// Default: none.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub(super) redirects: Vec<Parsed<RedirectConfig>>,
     /// IP address at which the listeners of that entry are opened. Default: all addresses.
     #[schemars(with = "Option<String>")]
     pub(super) bind: Option<IpAddr>,
@@ -90,8 +98,8 @@ pub(crate) struct EdgeLayer {
     #[serde(default)]
     #[schemars(with = "Vec<String>")]
     pub(super) proxy_protocol_from: Vec<Parsed<Network>>,
-    /// Open connections of one client; further ones are closed. Default: 1000, and at most a tenth
-    /// of `connections_max`.
+    /// Open connections of one client; a further one replaces an idle one, or is closed. Default:
+    /// 1000, and at most a tenth of `connections_max`.
     pub(super) client_connections_max: Option<u32>,
     /// Requests that one client has in flight; further ones get status 429. Default: 1000.
     pub(super) client_requests_max: Option<u32>,
@@ -137,7 +145,7 @@ impl<'de> Deserialize<'de> for RedirectPort {
 
 /// A network, or one address.
 #[derive(Debug, Clone)]
-pub(crate) struct Network(IpNet);
+pub(crate) struct Network(pub(super) IpNet);
 
 impl FromStr for Network {
     type Err = String;
@@ -163,6 +171,7 @@ impl EdgeLayer {
             listen_http: self.listen_http.or(lower.listen_http),
             cert_dir: self.cert_dir.or(lower.cert_dir),
             routes: non_empty_or(self.routes, lower.routes),
+            redirects: non_empty_or(self.redirects, lower.redirects),
             bind: self.bind.or(lower.bind),
             trusted_proxies: non_empty_or(self.trusted_proxies, lower.trusted_proxies),
             proxy_protocol_from: non_empty_or(self.proxy_protocol_from, lower.proxy_protocol_from),
@@ -224,6 +233,7 @@ impl EdgeLayer {
             listen_http,
             cert_dir: self.cert_dir,
             routes,
+            redirects: self.redirects.into_iter().map(|Parsed(it)| it).collect(),
             bind: self.bind.unwrap_or_else(all_addresses),
             calls: calls.clone(),
             trusted_proxies: networks(self.trusted_proxies),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::edge::{EdgeLayer, Network, RedirectPort};
+use super::redirect::RedirectConfig;
 use super::route::RouteConfig;
 use super::value::{Listen, Parsed, TextOrTable};
 
@@ -26,6 +27,15 @@ pub struct EdgeFlags {
         value_delimiter = ';'
     )]
     routes: Vec<RouteConfig>,
+
+    /// Route that redirects, such as www.example.com=example.com or /old=/new; repeatable
+    #[arg(
+        long = "redirect",
+        value_name = "FROM=TO",
+        env = "CALLBOARD_SIDECAR_REDIRECTS",
+        value_delimiter = ';'
+    )]
+    redirects: Vec<RedirectConfig>,
 
     /// Address of the HTTP routes; :PORT is on all addresses [default: :443 with --cert-dir, else
     /// :80]
@@ -91,6 +101,7 @@ impl EdgeFlags {
             listen_http: self.listen_http,
             cert_dir: self.cert_dir,
             routes: routes.map(TextOrTable::Text).collect(),
+            redirects: self.redirects.into_iter().map(Parsed).collect(),
             bind: self.bind,
             trusted_proxies: self.trusted_proxies.into_iter().map(Parsed).collect(),
             proxy_protocol_from: self.proxy_protocol_from.into_iter().map(Parsed).collect(),
@@ -157,6 +168,8 @@ mod tests {
             ("--route a=web --listen-http :80", "cert_dir"),
             ("--route :1=db --cert-dir /c", "TCP route"),
             ("--route a=web --bind 127.0.0.1", "bind"),
+            ("--route a=web --redirect a=b", "given twice"),
+            ("--route :1=db --redirect a=b", "HTTP route"),
             ("--route a=web,strip", "strip needs a path"),
             ("--route a=web,protocol=tcp", ":PORT"),
             ("--route :1=web,protocol=http", "protocol tcp"),

@@ -13,6 +13,7 @@ use super::inbound::{InboundAddress, InboundLayer};
 use super::layer::{Layer, TimeoutsLayer};
 use super::log::{LogFormat, LogLayer, LoggedRequests};
 use super::service::{InvalidPort, Port, ServiceLayer};
+use super::trusted_edge::TrustedEdge;
 use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::{Listen, Parsed, TextOrTable, Time};
 use crate::error::Error;
@@ -236,6 +237,17 @@ pub struct Flags {
         help_heading = "Inbound port"
     )]
     expose: Vec<String>,
+
+    /// Edge to leave out of X-Forwarded-For: its name in the mesh, or else its network; repeatable
+    /// [default: edge, and loopback]
+    #[arg(
+        long = "trusted-edge",
+        value_name = "NAME|NETWORK",
+        env = "CALLBOARD_SIDECAR_TRUSTED_EDGES",
+        value_delimiter = ',',
+        help_heading = "Inbound port"
+    )]
+    trusted_edges: Option<Vec<TrustedEdge>>,
 
     /// Concurrent requests; callers send further ones to another instance [default: no limit]
     #[arg(
@@ -499,6 +511,9 @@ impl Flags {
             requests_max: self.requests_max,
             mesh: self.mesh,
             expose: self.expose,
+            trusted_edges: self
+                .trusted_edges
+                .map(|edges| edges.into_iter().map(Parsed).collect()),
             allow_open_port: self.allow_open_port,
             ..InboundLayer::default()
         };

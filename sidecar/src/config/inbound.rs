@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use super::address::ListenAddress;
 use super::service::{Role, missing_port};
 use super::settings::{InboundConfig, ServiceConfig};
+use super::trusted_edge::TrustedEdge;
 use super::upstream::Protocol;
 use super::value::{Listen, NumberOrText, Parsed, ProxyProtocol, address_text};
 use crate::error::Error;
@@ -42,6 +43,10 @@ pub(crate) struct InboundLayer {
     /// firewall closes its port. Default: false; `callboard status` then lists an open port.
     #[serde(default)]
     pub(super) allow_open_port: bool,
+    /// The edges that are left out of `X-Forwarded-For`, so that it ends with their visitor: names
+    /// of services in the mesh, and networks outside it. Default: `edge`, 127.0.0.1 and `::1`.
+    #[schemars(with = "Option<Vec<String>>")]
+    pub(super) trusted_edges: Option<Vec<Parsed<TrustedEdge>>>,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on
     /// 127.0.0.1, or on `::1` if a check finds it only there.
     #[schemars(with = "Option<NumberOrText>")]
@@ -88,6 +93,7 @@ impl InboundLayer {
             listen: self.listen.or(lower.listen),
             protocol: self.protocol.or(lower.protocol),
             requests_max: self.requests_max.or(lower.requests_max),
+            trusted_edges: self.trusted_edges.or(lower.trusted_edges),
             mesh: self.mesh || lower.mesh,
             allow_open_port: self.allow_open_port || lower.allow_open_port,
             expose: if self.expose.is_empty() {
@@ -148,6 +154,10 @@ impl InboundLayer {
             requests_max: self.requests_max.unwrap_or(u32::MAX),
             mesh: self.mesh,
             expose: self.expose,
+            trusted_edges: match self.trusted_edges {
+                Some(edges) => edges.into_iter().map(|Parsed(edge)| edge).collect(),
+                None => TrustedEdge::defaults(),
+            },
             allow_open_port: self.allow_open_port,
             application: self.application.map(|Listen(address)| address),
             accept_proxy_protocol: self.accept_proxy_protocol,

@@ -91,7 +91,7 @@ pub(crate) struct Layer {
     pub(crate) admin: Option<Listen>,
     /// Worker threads. Default: 1.
     pub(crate) threads: Option<usize>,
-    /// Open client connections; further ones wait. Default: 10000.
+    /// Open client connections; a further one replaces an idle one, or waits. Default: 10000.
     pub(crate) connections_max: Option<usize>,
     /// The access log.
     #[serde(default)]

@@ -17,11 +17,13 @@ mod layer;
 mod load;
 mod log;
 mod pod;
+mod redirect;
 mod route;
 mod selection;
 mod service;
 mod settings;
 mod to_json;
+mod trusted_edge;
 mod upstream;
 mod upstream_layer;
 mod value;
@@ -33,6 +35,8 @@ pub use edge::EdgeConfig;
 pub use edge_flags::EdgeFlags;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
+pub use redirect::RedirectConfig;
+pub(crate) use redirect::RedirectTarget;
 pub(crate) use route::is_host_name;
 pub use route::{HostPattern, RouteConfig, RouteMatch};
 pub use selection::Selection;
@@ -40,5 +44,6 @@ pub use settings::{
     CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, PodConfig, ServiceConfig,
     Timeouts,
 };
+pub use trusted_edge::TrustedEdge;
 pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig, UpstreamTls};
 pub use value::ProxyProtocol;

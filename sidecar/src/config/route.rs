@@ -159,7 +159,7 @@ impl FromStr for RouteConfig {
         if service[0].is_empty() || service[0].contains([':', '/', '=']) {
             return Err(format!(
                 "{text:?}: a route leads to the name of a service, such as web, and not to an \
-                 address"
+                 address; to send clients elsewhere, use --redirect"
             ));
         }
 

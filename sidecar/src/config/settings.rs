@@ -9,6 +9,7 @@ use super::address::ListenAddress;
 use super::calls::{CallConfig, EjectionConfig};
 use super::edge::EdgeConfig;
 use super::log::LogConfig;
+use super::trusted_edge::TrustedEdge;
 use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::ProxyProtocol;
 
@@ -288,6 +289,8 @@ pub struct InboundConfig {
     pub expose: Vec<String>,
     /// With `mesh`: whether the application may also listen on the address of its host.
     pub allow_open_port: bool,
+    /// The edges that are left out of `X-Forwarded-For`.
+    pub trusted_edges: Vec<TrustedEdge>,
     /// Where the application listens; `port` of the service on 127.0.0.1 if `None`.
     pub application: Option<ListenAddress>,
     /// Whether connections begin with a header of the PROXY protocol.

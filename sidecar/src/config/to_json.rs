@@ -120,6 +120,14 @@ fn inbound(inbound: &InboundConfig) -> Value {
         ("requests_max", limit(inbound.requests_max)),
         ("mesh", inbound.mesh.into()),
         ("expose", json!(inbound.expose)),
+        (
+            "trusted_edges",
+            inbound
+                .trusted_edges
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        ),
         ("allow_open_port", inbound.allow_open_port.into()),
         ("application", json!(inbound.application)),
         (
@@ -160,6 +168,10 @@ fn edge(edge: &EdgeConfig) -> Value {
         ("listen_http", listen_http.into()),
         ("cert_dir", json!(edge.cert_dir)),
         ("routes", edge.routes.iter().map(route).collect()),
+        (
+            "redirects",
+            edge.redirects.iter().map(ToString::to_string).collect(),
+        ),
         ("bind", json!(edge.follows_entry().then_some(edge.bind))),
         ("trusted_proxies", networks(&edge.trusted_proxies)),
         ("proxy_protocol_from", networks(&edge.proxy_protocol_from)),

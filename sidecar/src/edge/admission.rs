@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use callboard::route::SourceAddress;
+use callboard::route::Spelling;
 use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
@@ -12,31 +13,26 @@ use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use super::concealment;
 use super::forwarded::{self, Origin};
 use super::path::{self, AmbiguousPath};
+use super::plan::Destination;
 use super::refusal::Refusal;
+use super::requested_host::RequestedHost;
 use super::routes::is_acme_challenge;
 use super::rules::{EdgePort, Route};
 use crate::clients::outside::OutsideConnection;
 use crate::clients::request_body::RequestBody;
 use crate::clients::usage::RequestSlot;
-use crate::config::is_host_name;
 use crate::forward::headers;
-use crate::forward::target::{self, InvalidTarget};
+use crate::forward::target;
 use crate::upstreams::upstream::WorkerUpstream;
+
+/// The path at which the edge tells a load balancer whether it is ready, for every host.
+const READY_PATH: &str = "/.well-known/callboard/ready";
 
 /// What the edge keeps of a request until its response.
 pub(crate) struct Admitted {
     pub(crate) route: Arc<Route>,
     /// Counts it for its client.
     pub(crate) slot: RequestSlot,
-}
-
-/// The host that a request asks for.
-struct RequestedHost {
-    /// As the client has written it, with its port.
-    text: HeaderValue,
-    /// In lower case, without the port and without a dot at the end.
-    name: String,
-    port: Option<u16>,
 }
 
 impl EdgePort {
@@ -73,35 +69,63 @@ impl EdgePort {
         let host = RequestedHost::of(request, connection)?;
         let path = path::normalize(request.uri().path())?;
 
-        let Some(route) = rules.routes.find(&host.name, &path.text) else {
+        let route = rules.routes.find(&host.name, &path.text);
+        if is_health_check(&host, &path.text, route.is_some()) {
+            return Err(Refusal::HealthCheck);
+        }
+        let Some(route) = route else {
             return Err(Refusal::NoRoute(host.name));
         };
+        let takes_route = |path| {
+            rules
+                .routes
+                .find(&host.name, path)
+                .is_some_and(|it| Arc::ptr_eq(it, route))
+        };
         // Otherwise `/admin%2Fx` would pass by the route for `/admin`.
-        if let Some(lenient) = &path.lenient {
-            let lenient_route = rules.routes.find(&host.name, lenient);
-            if !lenient_route.is_some_and(|other| Arc::ptr_eq(other, route)) {
-                return Err(AmbiguousPath.into());
-            }
+        if !path.lenient.as_deref().is_none_or(takes_route) {
+            return Err(AmbiguousPath.into());
         }
 
         // Plain HTTP is redirected, except for an ACME challenge: it may precede any certificate.
+        let spelled = request.uri().path();
         let query = request.uri().query();
+        let is_secure = forwarded::is_secure(connection, request.headers());
         if let Some(https_port) = route.https_port
-            && !forwarded::is_secure(connection, request.headers())
+            && !is_secure
             && !is_acme_challenge(&path.text)
         {
-            let target = with_query(&path.text, query);
-            return Err(host.redirect(connection, https_port, &target));
+            let target = with_query(spelled, query);
+            return Err(host.redirect_to_https(connection, https_port, &target));
         }
 
-        // The service gets the normalized path, so that it sees what the route was chosen by.
-        let forwarded_path = match &route.stripped {
-            Some(prefix) => path::after(prefix, &path.text).filter(|rest| !rest.is_empty()),
-            None => Some(&*path.text),
+        let normal_rest = route.rest_of(&path.text);
+        let keeps_spelling = spelled != path.text && takes_route(spelled);
+        let spelled_rest = keeps_spelling.then(|| route.rest_of(spelled));
+        let upstream = match &route.to {
+            Destination::Service(upstream) => Arc::clone(&upstream[self.worker]),
+            Destination::Redirect(to) => {
+                return Err(host.redirect(
+                    to,
+                    is_secure,
+                    spelled_rest.unwrap_or(normal_rest),
+                    query,
+                ));
+            }
         };
-        let forwarded_path = forwarded_path.unwrap_or("/");
-        if forwarded_path != request.uri().path() {
-            *request.uri_mut() = with_target(request.uri(), &with_query(forwarded_path, query))?;
+
+        // The rules and the intentions of the service decide by the normal form too.
+        if normal_rest != spelled {
+            let path = if normal_rest.is_empty() {
+                "/"
+            } else {
+                normal_rest
+            };
+            let normal = with_target(request.uri(), &with_query(path, query))?;
+            if let Some(spelling) = spelled_rest.and_then(|rest| Spelling::new(&normal, rest)) {
+                request.extensions_mut().insert(spelling);
+            }
+            *request.uri_mut() = normal;
         }
 
         rewrite_headers(request.headers_mut(), connection, client, host, route);
@@ -109,10 +133,23 @@ impl EdgePort {
         body.filter_trailers(concealment::clean_request_trailers);
         request.extensions_mut().insert(SourceAddress(client));
 
-        let upstream = Arc::clone(&route.upstream[self.worker]);
         let route = Arc::clone(route);
         Ok((upstream, Admitted { route, slot }))
     }
+}
+
+impl Route {
+    /// Returns a path that takes this route, without the part that the route removes.
+    fn rest_of<'a>(&self, path: &'a str) -> &'a str {
+        let prefix = self.stripped.as_deref().unwrap_or_default();
+        path::after(prefix, path).unwrap_or(path)
+    }
+}
+
+/// By default, a load balancer asks for `/` at the address of the edge, and not at one of its names.
+fn is_health_check(host: &RequestedHost, path: &str, has_route: bool) -> bool {
+    let is_usual_path = matches!(path, "/" | "/ready" | "/health" | "/healthz");
+    path == READY_PATH || (!has_route && is_usual_path && host.is_address())
 }
 
 /// Removes the headers that a client may not set, and adds those of the edge and of the route.
@@ -137,6 +174,7 @@ fn rewrite_headers(
         stripped: route.stripped.as_deref(),
     };
     forwarded::set(headers, origin);
+    headers.insert(&headers::FROM_EDGE, HeaderValue::from_static("1"));
     route.request_headers.apply(headers);
 }
 
@@ -153,55 +191,4 @@ fn with_target(uri: &Uri, target: &str) -> Result<Uri, AmbiguousPath> {
     let target = PathAndQuery::try_from(target).map_err(|_too_long| AmbiguousPath)?;
     parts.path_and_query = Some(target);
     Uri::from_parts(parts).map_err(|_invalid| AmbiguousPath)
-}
-
-impl RequestedHost {
-    /// The authority of the target overrides `Host`, here as for the instance. A request of
-    /// HTTP/1.0 may have neither, and then asks for the address of the edge.
-    fn of(
-        request: &Request<RequestBody>,
-        connection: &OutsideConnection,
-    ) -> Result<RequestedHost, InvalidTarget> {
-        let text = match (request.uri().authority(), request.headers().get(HOST)) {
-            (Some(authority), _) => HeaderValue::from_str(authority.as_str()).ok(),
-            (None, Some(host)) => Some(host.clone()),
-            (None, None) => HeaderValue::try_from(connection.ends.destination.to_string()).ok(),
-        };
-        text.and_then(RequestedHost::parse)
-            .ok_or(InvalidTarget::MalformedHost)
-    }
-
-    fn parse(text: HeaderValue) -> Option<RequestedHost> {
-        let whole = text.to_str().ok()?;
-        let (name, port) = match whole.rsplit_once(':') {
-            Some((name, "")) => (name, None),
-            // An address of IPv6 has colons of its own.
-            Some((name, port)) if !port.ends_with(']') => (name, Some(port.parse().ok()?)),
-            _ => (whole, None),
-        };
-
-        // A wildcard must not take `other.test;.example.com`, which applications put into links.
-        let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
-        (!name.is_empty() && is_host_name(&name)).then_some(RequestedHost { text, name, port })
-    }
-
-    /// Sends the client to the same target with HTTPS, which the edge serves at `https_port`.
-    fn redirect(&self, connection: &OutsideConnection, https_port: u16, target: &str) -> Refusal {
-        // In a container, the client knows other ports than the edge has bound.
-        let local_port = connection.ends.destination.port();
-        let port = match self.port {
-            port if local_port == https_port => port.unwrap_or(443),
-            None if local_port != 80 => 443,
-            _ => https_port,
-        };
-
-        let name = &self.name;
-        // `OPTIONS *` has no path.
-        let target = if target.starts_with('/') { target } else { "" };
-        let location = match port {
-            443 => format!("https://{name}{target}"),
-            port => format!("https://{name}:{port}{target}"),
-        };
-        HeaderValue::try_from(location).map_or(AmbiguousPath.into(), Refusal::Redirect)
-    }
 }

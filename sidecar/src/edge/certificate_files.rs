@@ -17,9 +17,10 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::certificate_chain::{Issuers, is_self_signed};
 use crate::config::is_host_name;
 
-const EXTENSIONS: [&str; 5] = ["pem", "crt", "cer", "cert", "key"];
+const EXTENSIONS: [&str; 6] = ["pem", "crt", "cer", "cert", "key", "ca-bundle"];
 /// The size of a file.
 const FILE_MAX: u64 = 1 << 20;
 
@@ -35,6 +36,11 @@ pub(crate) struct Certificate {
     pub(crate) not_before: i64,
     pub(crate) not_after: i64,
     pub(super) key: Arc<CertifiedKey>,
+    pub(super) is_self_signed: bool,
+    /// Whether its own file has its chain.
+    pub(super) has_own_chain: bool,
+    /// Whether clients probably need an intermediate CA that no file has.
+    pub(super) lacks_chain: bool,
 }
 
 /// The files of a directory. It changes with their content, also when a link is replaced.
@@ -163,8 +169,9 @@ impl Listing {
 
         let by_public_key: HashMap<_, _> = keys.iter().map(|(_, key)| key.clone()).collect();
         let mut used = HashSet::new();
-        for (path, chain) in chains {
-            match join(path, &chain, &by_public_key, &mut used) {
+        let issuers = Issuers::among(chains.iter().flat_map(|(_, chain)| chain));
+        for (path, chain) in &chains {
+            match join(path, chain, &issuers, &by_public_key, &mut used) {
                 Ok(certificate) => contents.certificates.extend(certificate.map(Arc::new)),
                 Err(fault) => contents.add_fault(path, &fault),
             }
@@ -229,6 +236,7 @@ impl PemFile {
 fn join(
     path: &Path,
     chain: &[CertificateDer<'static>],
+    issuers: &Issuers<'_>,
     keys: &HashMap<PublicKey, Arc<dyn SigningKey>>,
     used: &mut HashSet<PublicKey>,
 ) -> Result<Option<Certificate>, Fault> {
@@ -248,13 +256,22 @@ fn join(
         Some(_) => return Err(Fault::NoName),
         None => return Err(Fault::NoKey),
     };
+
+    let has_own_chain = chain.len() > 1;
+    let mut chain = chain.to_vec();
+    if !has_own_chain {
+        issuers.complete(&mut chain, leaf);
+    }
     Ok(Some(Certificate {
         path: path.to_owned(),
         names,
         issuer: leaf.issuer().to_string(),
         not_before: leaf.validity().not_before.timestamp(),
         not_after: leaf.validity().not_after.timestamp(),
-        key: Arc::new(CertifiedKey::new(chain.to_vec(), key)),
+        key: Arc::new(CertifiedKey::new(chain, key)),
+        is_self_signed: is_self_signed(leaf),
+        has_own_chain,
+        lacks_chain: !has_own_chain && issuers.lack_issuer_of(leaf),
     }))
 }
 

@@ -3,7 +3,7 @@
 //! A file that has become unusable leaves its earlier certificate in use.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -18,6 +18,7 @@ use rustls::version::{TLS12, TLS13};
 pub(crate) use super::certificate_files::Certificate;
 use super::certificate_files::{Contents, Listing};
 use super::plan::TlsVersions;
+use crate::config::HostPattern;
 use crate::error::Error;
 
 /// The time between two looks at the files.
@@ -37,7 +38,7 @@ pub(crate) struct Certificates {
 struct Loaded {
     /// In the order of their files.
     all: Vec<Arc<Certificate>>,
-    /// The certificates for each name or wildcard, the one that expires last first.
+    /// The certificates for each name or wildcard, the newest first.
     by_name: HashMap<String, Vec<Arc<Certificate>>>,
     faults: Vec<String>,
 }
@@ -113,7 +114,7 @@ impl Certificates {
 
         let mut chosen = BTreeMap::new();
         for name in loaded.all.iter().flat_map(|it| &it.names) {
-            if let Some(best) = best(loaded.by_name[name].iter(), now) {
+            if let Some(best) = best(loaded.candidates(name), now) {
                 let identity = (&best.path, best.not_after);
                 chosen
                     .entry(identity)
@@ -132,6 +133,35 @@ impl Certificates {
             faults.push(format!("{directory} has no usable certificate"));
         }
         faults
+    }
+
+    /// Says why clients of these hosts would refuse their handshakes, apart from an expiry.
+    pub(crate) fn warnings<'a>(&self, hosts: impl Iterator<Item = &'a HostPattern>) -> Vec<String> {
+        let loaded = Arc::clone(&self.current.read());
+        let mut warnings = BTreeSet::new();
+
+        // An empty directory is a fault already.
+        for host in hosts.filter(|host| !loaded.all.is_empty() && !loaded.covers(host)) {
+            warnings.insert(format!(
+                "{host} has a route, but no certificate in {}",
+                self.directory.display()
+            ));
+        }
+        for (name, certificate) in self.in_use() {
+            let file = certificate.path.display();
+            if certificate.lacks_chain {
+                let issuer = &certificate.issuer;
+                warnings.insert(format!(
+                    "{file}: no file has the certificate of its CA ({issuer})"
+                ));
+            }
+            if certificate.is_self_signed && loaded.candidates(&name).any(|it| !it.is_self_signed) {
+                warnings.insert(format!(
+                    "{name} gets the self-signed {file}, because that of its CA is not valid"
+                ));
+            }
+        }
+        warnings.into_iter().collect()
     }
 
     /// Puts other certificates into use, and logs what has changed.
@@ -222,7 +252,7 @@ impl Loaded {
         }
         // certbot has each certificate twice: alone, and with its chain.
         for of_name in by_name.values_mut() {
-            of_name.sort_by_key(|it| Reverse((it.not_after, it.key.cert.len())));
+            of_name.sort_by_key(|it| Reverse((it.not_before, it.not_after, it.has_own_chain)));
         }
         Loaded {
             all,
@@ -255,6 +285,27 @@ impl Loaded {
         Loaded::new(certificates, faults)
     }
 
+    /// Returns the certificates for a name: its own, and then those with a wildcard.
+    fn candidates(&self, name: &str) -> impl Iterator<Item = &Arc<Certificate>> + use<'_> {
+        let parent = name
+            .split_once('.')
+            .map(|(_, parent)| format!("*.{parent}"));
+        let wildcard = parent.and_then(|parent| self.by_name.get(&parent));
+        self.by_name.get(name).into_iter().chain(wildcard).flatten()
+    }
+
+    /// Returns whether there is a certificate for any host of a pattern.
+    fn covers(&self, hosts: &HostPattern) -> bool {
+        match hosts {
+            HostPattern::Exact(host) => self
+                .candidates(host.trim_matches(['[', ']']))
+                .next()
+                .is_some(),
+            HostPattern::Suffix(suffix) => self.by_name.keys().any(|name| name.ends_with(suffix)),
+            HostPattern::Prefix(_) | HostPattern::Any => true,
+        }
+    }
+
     /// Chooses the certificate for a name, among those that the client `accepts`. A client that
     /// names no host or an unknown one gets the first, and can then tell its user what is wrong.
     fn choose(
@@ -263,15 +314,7 @@ impl Loaded {
         accepts: impl Fn(&Certificate) -> bool,
         now: i64,
     ) -> Option<&Arc<Certificate>> {
-        let best_for = |name: &str| {
-            let parent = name
-                .split_once('.')
-                .map(|(_, parent)| format!("*.{parent}"));
-            let exact = self.by_name.get(name);
-            let wildcard = parent.and_then(|parent| self.by_name.get(&parent));
-            let candidates = exact.into_iter().chain(wildcard).flatten();
-            best(candidates.filter(|it| accepts(it)), now)
-        };
+        let best_for = |name: &str| best(self.candidates(name).filter(|it| accepts(it)), now);
 
         let name = name.map(|name| name.trim_end_matches('.'));
         name.and_then(best_for)
@@ -279,13 +322,12 @@ impl Loaded {
     }
 }
 
-/// Returns the first candidate that is valid now, or else the first.
+/// Returns the first of the candidates that clients accept most likely.
 fn best<'a>(
-    mut candidates: impl Iterator<Item = &'a Arc<Certificate>> + Clone,
+    candidates: impl Iterator<Item = &'a Arc<Certificate>>,
     now: i64,
 ) -> Option<&'a Arc<Certificate>> {
-    let valid = candidates.clone().find(|it| is_valid(it, now));
-    valid.or_else(|| candidates.next())
+    candidates.min_by_key(|it| (!is_valid(it, now), it.is_self_signed))
 }
 
 fn is_valid(certificate: &Certificate, now: i64) -> bool {

@@ -15,6 +15,7 @@ use tokio_rustls::LazyConfigAcceptor;
 
 use super::rules::{EdgePort, PortRules};
 use crate::clients::client_io::ClientStream;
+use crate::clients::limits::Limit;
 use crate::clients::outside::{OutsideConnection, address_text};
 use crate::clients::proxy_protocol::{self, SocketAddresses};
 use crate::clients::usage::ConnectionSlot;
@@ -36,7 +37,7 @@ impl EdgePort {
         worker: &Worker,
     ) -> io::Result<(ClientStream, OutsideConnection)> {
         let rules = self.rules();
-        let ends = client_addresses(&mut socket, &rules).await?;
+        let (ends, has_stated_tls) = client_addresses(&mut socket, &rules).await?;
         let peer = ends.source.ip().to_canonical();
 
         // A trusted proxy stands for many clients, so its connections have no limit of their own.
@@ -45,7 +46,8 @@ impl EdgePort {
             None
         } else {
             let usage = self.clients.usage_of(peer);
-            let Some(slot) = usage.connect(rules.client_connections_max) else {
+            let Some(slot) = usage.connect(rules.client_connections_max, &worker.capacity.reached)
+            else {
                 worker.counters.over_limit.fetch_add(1, Relaxed);
                 return Err(io::Error::other("client_connections_max is reached"));
             };
@@ -58,6 +60,9 @@ impl EdgePort {
                 let allows_plain = rules.tcp.is_none();
                 let accepting = accept_tls(socket, config, slot.as_ref(), allows_plain);
                 let accepted = tokio::time::timeout(HANDSHAKE_MAX, accepting).await;
+                if accepted.is_err() {
+                    worker.capacity.reached.record(Limit::HandshakeTime);
+                }
                 accepted
                     .unwrap_or_else(|elapsed| Err(elapsed.into()))
                     .inspect_err(|_| _ = worker.counters.failed_handshakes.fetch_add(1, Relaxed))?
@@ -71,7 +76,7 @@ impl EdgePort {
                 destination: canonical(ends.destination),
             },
             peer_text: address_text(peer),
-            is_tls: matches!(stream, ClientStream::Tls(_)),
+            is_tls: has_stated_tls || matches!(stream, ClientStream::Tls(_)),
             slot,
             _permit: permit,
         };
@@ -89,8 +94,12 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Returns both ends of the connection, or those that a listed load balancer states.
-async fn client_addresses(socket: &mut Socket, rules: &PortRules) -> io::Result<SocketAddresses> {
+/// Returns both ends of the connection, or those that a listed load balancer states. The flag
+/// says whether that load balancer has ended TLS.
+async fn client_addresses(
+    socket: &mut Socket,
+    rules: &PortRules,
+) -> io::Result<(SocketAddresses, bool)> {
     let ends = match &socket {
         Socket::Tcp(socket) => SocketAddresses::of(socket),
         Socket::Unix(_) => None,
@@ -98,7 +107,7 @@ async fn client_addresses(socket: &mut Socket, rules: &PortRules) -> io::Result<
     let ends = ends.ok_or(io::ErrorKind::NotConnected)?;
     let peer = ends.source.ip().to_canonical();
     if !rules.proxy_protocol_from.contains(peer) {
-        return Ok(ends);
+        return Ok((ends, false));
     }
 
     let stated = proxy_protocol::read(socket).await;
@@ -115,7 +124,8 @@ async fn client_addresses(socket: &mut Socket, rules: &PortRules) -> io::Result<
     }
 
     // A health check with a header states no client.
-    Ok(stated?.unwrap_or(ends))
+    let stated = stated?;
+    Ok((stated.ends.unwrap_or(ends), stated.is_tls))
 }
 
 /// Performs the TLS handshake. With `allows_plain`, a client that begins none stays in plaintext,

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::plan::{PortPlan, RoutePlan, TlsVersions, Traffic};
+use super::plan::{Destination, PortPlan, RoutePlan, TlsVersions, Traffic};
 use crate::config::{CallConfig, EdgeConfig, HostPattern, ListenAddress, Protocol, UpstreamConfig};
 
 /// The kind of the entry.
@@ -317,7 +317,7 @@ impl Service {
         at: &str,
     ) -> Result<Vec<RoutePlan>, InvalidEntry> {
         let mut routes = vec![RoutePlan {
-            to: self.upstream(protocol, calls, at)?,
+            to: Destination::Service(Box::new(self.upstream(protocol, calls, at)?)),
             // Consul's default: `web.ingress.consul`, `web.ingress.dc1.consul` and so on.
             host: HostPattern::Prefix(format!("{}.ingress.", self.name.to_ascii_lowercase())),
             path: String::new(),
@@ -430,7 +430,7 @@ mod tests {
         };
         let hosts: Vec<_> = routes.iter().map(|it| it.host.to_string()).collect();
         assert_eq!(hosts, ["web.ingress.*", "a.test", "*.b.test"]);
-        let calls = &routes[0].to.calls;
+        let calls = &routes[0].to.service().unwrap().calls;
         assert_eq!([calls.connections_max, calls.requests_max], [7, 3]);
     }
 

@@ -4,13 +4,14 @@
 //! one port does with the plan. A client passes these steps, and is then a caller like any other:
 //!
 //! 1. `handshake` finds its address, counts its connection, and agrees on TLS with one of the
-//!    `certificates`, which `certificate_files` reads.
+//!    `certificates`, which `certificate_files` reads and `certificate_chain` completes.
 //! 2. `admission` takes each request: `path` normalizes it, `routes` finds its service, and
 //!    `forwarded` tells that service who calls. Otherwise there is a `refusal`.
 //! 3. `concealment` removes what only the inside may know from the response, and what only the
 //!    inside may say from the request.
 
 pub(crate) mod admission;
+mod certificate_chain;
 mod certificate_files;
 pub(crate) mod certificates;
 pub(crate) mod concealment;
@@ -20,6 +21,7 @@ pub(crate) mod ingress_entry;
 mod path;
 pub(crate) mod plan;
 pub(crate) mod refusal;
+mod requested_host;
 mod routes;
 pub(crate) mod rules;
 pub(crate) mod status;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use callboard::route::HeaderChanges;
 
-use crate::config::{EdgeConfig, HostPattern, RouteMatch, UpstreamConfig};
+use crate::config::{EdgeConfig, HostPattern, RedirectTarget, RouteMatch, UpstreamConfig};
 
 /// One port.
 #[derive(Debug, Clone)]
@@ -33,9 +33,25 @@ pub(crate) struct RoutePlan {
     /// Without a slash at the end; empty for all paths.
     pub(crate) path: String,
     pub(crate) strip: bool,
-    pub(crate) to: UpstreamConfig,
+    pub(crate) to: Destination<Box<UpstreamConfig>>,
     pub(crate) request_headers: HeaderChanges,
     pub(crate) response_headers: HeaderChanges,
+}
+
+/// Where an HTTP route leads.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Destination<S> {
+    Service(S),
+    Redirect(RedirectTarget),
+}
+
+impl<S> Destination<S> {
+    pub(crate) fn service(&self) -> Option<&S> {
+        match self {
+            Destination::Service(service) => Some(service),
+            Destination::Redirect(_) => None,
+        }
+    }
 }
 
 /// The versions of TLS that a port accepts.
@@ -50,9 +66,21 @@ impl PortPlan {
     /// Returns the services to which it leads.
     pub(crate) fn upstreams(&self) -> Vec<&UpstreamConfig> {
         match &self.traffic {
-            Traffic::Http(routes) => routes.iter().map(|route| &route.to).collect(),
+            Traffic::Http(routes) => routes
+                .iter()
+                .filter_map(|route| route.to.service())
+                .map(Box::as_ref)
+                .collect(),
             Traffic::Redirect => Vec::new(),
             Traffic::Tcp(upstream) => vec![upstream],
+        }
+    }
+
+    /// Returns its own HTTP routes.
+    pub(crate) fn routes(&self) -> &[RoutePlan] {
+        match &self.traffic {
+            Traffic::Http(routes) => routes,
+            Traffic::Redirect | Traffic::Tcp(_) => &[],
         }
     }
 
@@ -73,7 +101,7 @@ pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
                 host: host.clone(),
                 path: path.clone(),
                 strip: route.strip,
-                to: route.to.clone(),
+                to: Destination::Service(Box::new(route.to.clone())),
                 request_headers: HeaderChanges::default(),
                 response_headers: HeaderChanges::default(),
             }),
@@ -104,4 +132,23 @@ pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
         });
     }
     ports
+}
+
+/// Gives every HTTP port the redirects of the settings.
+pub(crate) fn add_redirects(ports: &mut [PortPlan], config: &EdgeConfig) {
+    for port in ports {
+        let Traffic::Http(routes) = &mut port.traffic else {
+            continue;
+        };
+        let redirects = config.redirects.iter().map(|redirect| RoutePlan {
+            host: redirect.host.clone(),
+            path: redirect.path.clone(),
+            strip: true,
+            to: Destination::Redirect(redirect.to.clone()),
+            request_headers: HeaderChanges::default(),
+            response_headers: HeaderChanges::default(),
+        });
+        // In front, they win over a route of an entry for the same host.
+        routes.splice(..0, redirects);
+    }
 }

@@ -1,10 +1,13 @@
 //! Why the edge does not pass a request on, and its response.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use http::header::{CONTENT_LENGTH, LOCATION, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 
 use super::path::AmbiguousPath;
 use crate::clients::connection::ShutdownSignal;
+use crate::clients::limits::Limit;
 use crate::clients::usage::OverLimit;
 use crate::forward::local_reply::ReplyFormat;
 use crate::forward::response_body::ResponseBody;
@@ -25,7 +28,9 @@ pub(crate) enum Refusal {
     NoRoute(String),
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    #[error("the route needs HTTPS")]
+    #[error("the request is a health check of the edge itself")]
+    HealthCheck,
+    #[error("the route redirects")]
     Redirect(HeaderValue),
 }
 
@@ -38,6 +43,7 @@ impl Refusal {
     ) -> Response<ResponseBody> {
         let failure = match self {
             Refusal::Redirect(location) => return redirect(location),
+            Refusal::HealthCheck => return readiness(client),
             Refusal::Target(_) | Refusal::Path(_) | Refusal::Connect => Failure::BadRequest,
             Refusal::NoRoute(_) => Failure::NoRoute,
             Refusal::OverLimit(_) => Failure::RateLimited,
@@ -46,6 +52,10 @@ impl Refusal {
         let mut response = failure.local_reply(format, &self);
 
         if let Refusal::OverLimit(limit) = self {
+            client.worker.capacity.reached.record(match limit {
+                OverLimit::Requests(_) => Limit::ClientRequests,
+                OverLimit::Cancelled => Limit::ClientCancellations,
+            });
             let headers = response.headers_mut();
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
 
@@ -58,6 +68,15 @@ impl Refusal {
         }
         response
     }
+}
+
+/// An edge with an open port has its routes, so only a drain makes it unready.
+fn readiness(client: &Client) -> Response<ResponseBody> {
+    let worker = &client.worker;
+    if worker.draining.load(Relaxed) && !worker.replaced.load(Relaxed) {
+        return Failure::Closing.local_reply(ReplyFormat::Http, "the edge is shutting down");
+    }
+    Response::new(ResponseBody::text("the edge is ready\n".into()))
 }
 
 /// Status 308 keeps the method and the body, which 301 does not.

@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use rustls::ServerConfig;
 
 use super::certificates::Certificates;
-use super::plan::{PortPlan, RoutePlan, Traffic};
+use super::plan::{Destination, PortPlan, RoutePlan, Traffic};
 use super::routes::RouteTable;
 use crate::clients::usage::Clients;
 use crate::config::{EdgeConfig, UpstreamConfig};
@@ -44,7 +44,7 @@ pub(crate) struct Route {
     pub(super) stripped: Option<String>,
     /// The port to which plain HTTP is redirected; none if the route needs no TLS.
     pub(super) https_port: Option<u16>,
-    pub(super) upstream: PerWorker,
+    pub(super) to: Destination<PerWorker>,
     pub(super) request_headers: HeaderChanges,
     pub(super) response_headers: HeaderChanges,
 }
@@ -100,7 +100,10 @@ impl Parts<'_> {
         Route {
             stripped: plan.strip.then(|| plan.path.clone()),
             https_port,
-            upstream: (self.upstream)(&plan.to),
+            to: match &plan.to {
+                Destination::Service(service) => Destination::Service((self.upstream)(service)),
+                Destination::Redirect(target) => Destination::Redirect(target.clone()),
+            },
             request_headers: plan.request_headers.clone(),
             response_headers: plan.response_headers.clone(),
         }
@@ -109,11 +112,11 @@ impl Parts<'_> {
 
 /// Returns the HTTP routes of a port, each with the number of that port if it has TLS.
 fn http_routes(plan: &PortPlan, port: u16) -> Vec<(&RoutePlan, Option<u16>)> {
-    let Traffic::Http(routes) = &plan.traffic else {
-        return Vec::new();
-    };
     let https_port = plan.tls.map(|_| port);
-    routes.iter().map(|route| (route, https_port)).collect()
+    plan.routes()
+        .iter()
+        .map(|route| (route, https_port))
+        .collect()
 }
 
 impl PortRules {
@@ -150,8 +153,9 @@ impl EdgePort {
 
     /// Closes unused HTTP connections to removed instances.
     pub(crate) fn close_stale_connections(&self) {
-        for route in self.rules().routes.routes() {
-            route.upstream[self.worker].close_stale_connections();
+        let rules = self.rules();
+        for upstream in rules.routes.routes().filter_map(|route| route.to.service()) {
+            upstream[self.worker].close_stale_connections();
         }
     }
 }

@@ -14,13 +14,15 @@ pub(crate) struct EdgeStatus {
     pub(crate) certificates: Vec<(String, Arc<Certificate>)>,
     /// The files and the entry that it cannot use, each with the reason.
     pub(crate) faults: Vec<String>,
+    /// What harms clients, and would be the same in a new process.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl EdgeStatus {
     /// Returns it as a traffic summary has it.
     pub(crate) fn to_report(&self) -> EdgeState {
         let mut state = EdgeState::default();
-        state.faults.clone_from(&self.faults);
+        state.faults = [&self.faults[..], &self.warnings].concat();
         for (name, certificate) in &self.certificates {
             let mut row = EdgeCertificate::default();
             row.name.clone_from(name);

@@ -5,6 +5,7 @@
 //! application or a gateway are kept. Called by `http` for each direction.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use callboard::http::{has_header, remove_header};
 use http::header::{
@@ -15,15 +16,16 @@ use http::header::{
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 pub(crate) static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+pub(crate) static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+/// Tells an inbound port that `X-Forwarded-For` already ends with the client of an edge.
+pub(crate) static FROM_EDGE: HeaderName = HeaderName::from_static("callboard-edge");
+/// Tells an inbound port or an Envoy how long the caller waits for the head of the response.
+static RESPONSE_TIMEOUT: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
 
-/// Tells the local application who calls: appends the address to `X-Forwarded-For`, and removes
-/// `X-Forwarded-Client-Cert` unless the caller's certificate was verified.
-pub(crate) fn identify_caller(headers: &mut HeaderMap, address: &HeaderValue, is_verified: bool) {
-    append_forwarded_for(headers, address);
-    if !is_verified {
-        remove_header(headers, &CLIENT_CERT);
-    }
+/// Asks the next hop to wait as long as this one, unless an earlier hop has stated its own time.
+pub(super) fn state_response_timeout(headers: &mut HeaderMap, timeout: Duration) {
+    let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+    headers.entry(&RESPONSE_TIMEOUT).or_insert(millis.into());
 }
 
 /// Returns an address as `X-Forwarded-For` lists it.

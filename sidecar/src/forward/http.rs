@@ -91,15 +91,6 @@ pub(crate) async fn forward(
     if wants_upgrade {
         exchange.upgrade = Some(hyper::upgrade::on(&mut *request));
     }
-    // On the inbound port, tell the local application who calls, in `X-Forwarded-For`. A client
-    // without a verified certificate must not supply `X-Forwarded-Client-Cert`.
-    if upstream.shared.is_application() {
-        let is_verified = client.caller.is_some();
-        let address = client
-            .address_text
-            .get_or_init(|| headers::forwarded_address(client.address));
-        headers::identify_caller(request.headers_mut(), address, is_verified);
-    }
 
     // The HTTP version of the next hop decides the form of the request target and of the headers.
     let is_grpc = is_grpc(request.headers());
@@ -137,6 +128,11 @@ pub(crate) async fn forward(
     // default.
     if is_grpc && upstream.shared.timeouts.response_header == Timeouts::default().response_header {
         request.extensions_mut().insert(DefaultResponseTimeout);
+    }
+    // The inbound port of the instance would give up after the default.
+    let response_timeout = upstream.shared.timeouts.response_header;
+    if response_timeout > Timeouts::default().response_header && !upstream.shared.is_application() {
+        headers::state_response_timeout(request.headers_mut(), response_timeout);
     }
 
     let hash = upstream.shared.hash_of(&request, client.address);

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use crate::clients::usage::RequestSlot;
 use crate::outcome::{CallOutcome, ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
 use crate::telemetry::access_log::AccessLog;
-use crate::telemetry::record::{Ending, Record, Subject};
+use crate::telemetry::record::{Ending, Record, Subject, Visit};
 use crate::telemetry::trace::{Parent, Span};
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::worker::Client;
@@ -118,6 +118,13 @@ impl Report {
         report.outcome = Some(Failure::BadRequest.outcome());
         report.complete = true;
         report.failure = Some((Failure::BadRequest, text.into()));
+    }
+
+    /// Keeps what the log says about a request from outside.
+    pub(crate) fn record_visit<B>(&mut self, request: &Request<B>) {
+        if let Some((_, record)) = &mut self.log {
+            record.visit = Some(Box::new(Visit::of(request)));
+        }
     }
 
     /// Finds or starts the trace of the request, and begins a span if it is sampled.

@@ -143,7 +143,7 @@ async fn sweep(worker: Arc<Worker>, targets: SharedTargets) {
     loop {
         interval.tick().await;
         let tick = worker.ticks.fetch_add(1, Relaxed) + 1;
-        worker.connections.sweep();
+        worker.connections.sweep(&worker.capacity.reached);
         worker.tunnels.sweep(&worker.closed);
         if tick.is_multiple_of(STALE_SWEEPS) {
             close_stale_connections(&targets);
@@ -181,23 +181,21 @@ async fn accept(
     });
 
     loop {
-        // Each connection needs one of `connections_max` permits. Take it before accepting, so that
-        // connections beyond the limit wait in the kernel's backlog.
-        let permit = tokio::select! {
-            biased;
-            () = &mut closing => break,
-            permit = Arc::clone(&worker.permits).acquire_owned() => permit,
-        };
-        // The semaphore is never closed.
-        let Ok(permit) = permit else { break };
-
         let accepted = tokio::select! {
             biased;
             () = &mut closing => break,
             accepted = port.listener.accept() => accepted,
         };
         match accepted {
-            Ok((socket, address)) => spawn_connection(&worker, socket, address, &port, permit),
+            Ok((socket, address)) => {
+                // While this connection waits for room, further ones stay in the kernel's backlog.
+                let permit = tokio::select! {
+                    biased;
+                    permit = worker.capacity.admit() => permit,
+                    () = &mut closing => break,
+                };
+                spawn_connection(&worker, socket, address, &port, permit);
+            }
             Err(error) => {
                 worker.counters.accept_errors.fetch_add(1, Relaxed);
                 tracing::warn!(
@@ -218,7 +216,7 @@ async fn accept(
     // The kernel has already completed the handshake of the queued connections. They would be reset
     // when the listener closes, so they are still served.
     while let Some(Ok((socket, address))) = port.listener.accept().now_or_never() {
-        let Ok(permit) = Arc::clone(&worker.permits).try_acquire_owned() else {
+        let Some(permit) = worker.capacity.try_admit() else {
             break;
         };
         spawn_connection(&worker, socket, address, &port, permit);

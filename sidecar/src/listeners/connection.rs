@@ -14,9 +14,9 @@ use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::http_settings::{http1_server, http2_server, limit_of};
 use super::request;
 use crate::clients::client_io::{ClientIo, ClientProtocol, ClientStream};
 use crate::clients::connection::{ConnectionKind, ConnectionState, ShutdownSignal};
@@ -31,19 +31,6 @@ use crate::worker::{Client, Worker};
 
 /// How long a connection accepted during the shutdown may take to send its first bytes.
 const FIRST_BYTES_MAX: Duration = Duration::from_millis(500);
-/// Concurrent streams on one HTTP/2 connection.
-const STREAMS_MAX: u32 = 1_024;
-/// How much of a request body an HTTP/2 client may send before an instance reads it.
-const STREAM_WINDOW: u32 = 256 * 1024;
-/// How much of a response is buffered for an HTTP/2 client that does not read it.
-const SEND_BUFFER: usize = 128 * 1024;
-/// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it. At the
-/// edge it applies to HTTP/1 too.
-const HEADERS_MAX: u32 = 64 * 1024;
-/// The maximum number of headers of an HTTP/1 request.
-const HEADER_COUNT_MAX: usize = 1_024;
-/// At the edge: concurrent streams on one HTTP/2 connection.
-const EDGE_STREAMS_MAX: u32 = 128;
 
 /// A new connection.
 pub(super) struct Accepted {
@@ -81,7 +68,7 @@ pub(super) async fn serve(
 
     // Behind a load balancer, only the PROXY protocol header has the address of the real client.
     let proxy_addresses = if expects_proxy_header {
-        Box::pin(proxy_protocol::read(&mut socket)).await?
+        Box::pin(proxy_protocol::read(&mut socket)).await?.ends
     } else {
         None
     };
@@ -113,9 +100,9 @@ pub(super) async fn serve(
     let is_edge = outside.is_some();
     if is_edge {
         // The time for the first request head begins now, also for a client that sends nothing.
-        state.received();
+        state.expect_head();
     }
-    let Some((protocol, io)) = detect_protocol(stream, &state).await? else {
+    let Some((protocol, mut io)) = detect_protocol(stream, &state).await? else {
         log_silent_client(&target, &state);
         return Ok(());
     };
@@ -151,6 +138,12 @@ pub(super) async fn serve(
         ClientProtocol::Http1 | ClientProtocol::Other => state,
         ClientProtocol::Http2 => worker.connections.add(ConnectionKind::Http2),
     };
+    io.report_to(Arc::clone(&state));
+    worker.capacity.closable.add(&state);
+    if let Some(slot) = outside.as_ref().and_then(|outside| outside.slot.as_ref()) {
+        slot.usage().closable.add(&state);
+    }
+
     let client = Arc::new(Client {
         address,
         address_text: OnceLock::new(),
@@ -175,6 +168,12 @@ pub(super) async fn serve(
             drive(connection.as_mut(), &state).await
         }
     };
+
+    // The state outlasts the connection, and must not pass for an idle one.
+    state.send(ShutdownSignal::Drop);
+    if let Some(limit) = result.as_ref().err().and_then(limit_of) {
+        client.worker.capacity.reached.record(limit);
+    }
 
     // hyper rejects a malformed request head without calling `service`, so count and log it here.
     if let Err(error) = &result
@@ -229,41 +228,6 @@ fn log_silent_client(target: &ListenerTarget, state: &ConnectionState) {
     }
 }
 
-/// Returns hyper's settings for an HTTP/1 client. By default, hyper adds a date only where the
-/// instance has set none (RFC 9110 section 6.6.1).
-fn http1_server(is_edge: bool) -> http1::Builder {
-    let mut builder = http1::Builder::new();
-    builder
-        // `ConnectionTracker` enforces the time limits, instead of a timer for each connection.
-        .header_read_timeout(None)
-        .max_headers(HEADER_COUNT_MAX)
-        // `ClientIo` finds out whether a client that sends no more has left.
-        .half_close(true);
-    if is_edge {
-        builder.max_header_size(HEADERS_MAX as usize);
-    }
-    builder
-}
-
-/// Returns hyper's settings for an HTTP/2 client.
-fn http2_server(is_edge: bool) -> http2::Builder<TokioExecutor> {
-    let streams_max = if is_edge {
-        EDGE_STREAMS_MAX
-    } else {
-        STREAMS_MAX
-    };
-    let mut builder = http2::Builder::new(TokioExecutor::new());
-    builder
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(streams_max)
-        .max_header_list_size(HEADERS_MAX)
-        .max_send_buf_size(SEND_BUFFER)
-        .initial_stream_window_size(STREAM_WINDOW)
-        // Uploads that an instance does not read cannot stop the others.
-        .initial_connection_window_size(STREAM_WINDOW * streams_max);
-    builder
-}
-
 /// A hyper connection that can be shut down gracefully.
 trait Drain: Future<Output = Result<(), hyper::Error>> {
     fn finish(self: Pin<&mut Self>);
@@ -302,12 +266,20 @@ async fn drive<C: Drain>(
             return Poll::Ready(Ok(()));
         }
 
+        let was_idle = state.is_idle();
+        let activity = state.activity();
         let polled = connection.as_mut().poll(cx);
         if polled.is_pending() && signal == ShutdownSignal::Finish && !finishing {
             // After the poll, so that a request that has already been received is served first.
             finishing = true;
             connection.as_mut().finish();
-            return connection.as_mut().poll(cx);
+            let polled = connection.as_mut().poll(cx);
+
+            // HTTP/2 would wait until the client confirms, which a sleeping phone never does.
+            if state.is_evicted() && was_idle && state.activity() == activity {
+                return Poll::Ready(Ok(()));
+            }
+            return polled;
         }
         polled
     })

@@ -5,5 +5,6 @@
 
 pub(crate) mod accept;
 mod connection;
+mod http_settings;
 mod request;
 pub(crate) mod threads;

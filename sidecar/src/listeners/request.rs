@@ -53,6 +53,9 @@ pub(super) fn start(
         }
     });
     report.begin_served(&client, &mut *request);
+    if client.outside.is_some() {
+        report.record_visit(&request);
+    }
     let edge_route = admitted.map(|admitted| {
         report.hold_client_slot(admitted.slot);
         admitted.route

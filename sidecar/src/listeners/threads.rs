@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::thread;
 
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::accept::{self, OpenListener};
+use crate::clients::capacity::Capacity;
 use crate::config::Config;
 use crate::error::Error;
 use crate::telemetry::access_log::AccessLog;
@@ -25,6 +27,7 @@ pub(crate) struct WorkerPool {
     /// For each worker, the channel by which it gets its listeners.
     pub(crate) listeners: Vec<mpsc::UnboundedSender<OpenListener>>,
     pub(crate) workers: Vec<Arc<Worker>>,
+    pub(crate) capacity: Arc<Capacity>,
 }
 
 impl WorkerPool {
@@ -34,9 +37,8 @@ impl WorkerPool {
         log: &Arc<AccessLog>,
         phase: &watch::Sender<ShutdownPhase>,
     ) -> Result<WorkerPool, Error> {
-        // The limit of connections applies to all workers together.
-        let permits = Arc::new(Semaphore::new(config.connections_max));
         let mut pool = WorkerPool {
+            capacity: Arc::new(Capacity::new(connections_max(config))),
             threads: RunningWorkers::new(),
             listeners: Vec::with_capacity(config.threads),
             workers: Vec::with_capacity(config.threads),
@@ -45,7 +47,7 @@ impl WorkerPool {
         for index in 0..config.threads {
             let worker = Arc::new(Worker::new(
                 &config.timeouts,
-                Arc::clone(&permits),
+                Arc::clone(&pool.capacity),
                 Arc::clone(log),
                 config.trace_sample,
             ));
@@ -91,4 +93,22 @@ fn start_worker(
     Ok(Box::pin(async move {
         receiver.await.unwrap_or(Err(Error::WorkerLost))
     }))
+}
+
+/// Returns the limit of connections. The idle visitors of an edge fill it, so it must leave file
+/// descriptors for the connections to instances.
+fn connections_max(config: &Config) -> usize {
+    let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let possible = usize::try_from(files_max / 4 * 3).unwrap_or(usize::MAX);
+    if config.edge.is_none() || config.connections_max <= possible {
+        return config.connections_max;
+    }
+
+    tracing::warn!(
+        connections_max = possible,
+        files_max,
+        hint = "raise the hard limit, such as LimitNOFILE of the unit",
+        "the limit on open files allows fewer connections"
+    );
+    possible
 }

@@ -8,21 +8,23 @@
 
 use std::fmt::Display;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Once};
 
 use callboard::call::Undelivered;
 use callboard::endpoint::{Failure as Cause, Load};
 use callboard::error::Rejection;
+use callboard::http::remove_header;
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
 use callboard::rate_limit::RateLimiter;
 use http::header::RETRY_AFTER;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 
 use crate::clients::client_io::ClientStream;
 use crate::clients::request_body::RequestBody;
-use crate::config::ServiceConfig;
+use crate::config::{InboundConfig, ServiceConfig, TrustedEdge};
+use crate::forward::headers;
 use crate::forward::http as forward_http;
 use crate::forward::local_reply::ReplyFormat;
 use crate::forward::report::Report;
@@ -40,6 +42,7 @@ pub(crate) struct Inbound {
     /// Shared by all workers.
     reporter: LoadReporter,
     requests_max: u32,
+    trusted_edges: Vec<TrustedEdge>,
     mesh: Option<(Mesh, Plaintext)>,
     /// Shared by all workers; none without a registry.
     limiter: Option<RateLimiter>,
@@ -65,14 +68,15 @@ impl Inbound {
     pub(crate) fn new(
         application: Arc<WorkerUpstream>,
         reporter: LoadReporter,
-        requests_max: u32,
+        config: &InboundConfig,
         mesh: Option<(Mesh, Plaintext)>,
         limiter: Option<RateLimiter>,
     ) -> Inbound {
         Inbound {
             application,
             reporter,
-            requests_max,
+            requests_max: config.requests_max,
+            trusted_edges: config.trusted_edges.clone(),
             mesh,
             limiter,
         }
@@ -235,6 +239,7 @@ impl Inbound {
         };
         report.hold_load_guard(load_guard);
 
+        self.identify_caller(client, request.headers_mut());
         let mut response = forward_http::forward(&self.application, client, request, report).await;
 
         let load = self.reporter.load();
@@ -246,6 +251,44 @@ impl Inbound {
         };
         load::report(&mut response, load);
         response
+    }
+
+    /// Tells the application who calls. An edge and this port count as one proxy, because that is
+    /// what the operator of the application has put in front of it.
+    fn identify_caller(&self, client: &Client, headers: &mut HeaderMap) {
+        // This comes first. Otherwise `Connection: x-forwarded-for` would remove what is set below.
+        headers::remove_named_by_connection(headers);
+        if client.caller.is_none() {
+            remove_header(headers, &headers::CLIENT_CERT);
+        }
+
+        let says_edge = headers.remove(&headers::FROM_EDGE).is_some();
+        if !(says_edge && self.trusts_as_edge(client)) {
+            let address = client
+                .address_text
+                .get_or_init(|| headers::forwarded_address(client.address));
+            headers::append_forwarded_for(headers, address);
+        }
+    }
+
+    fn trusts_as_edge(&self, client: &Client) -> bool {
+        static HINT: Once = Once::new();
+
+        let service = client.caller.as_ref().map(Caller::service);
+        let is_trusted = self
+            .trusted_edges
+            .iter()
+            .any(|edge| edge.covers(service, client.address));
+        if !is_trusted {
+            HINT.call_once(|| {
+                tracing::warn!(
+                    caller = service.map_or_else(|| client.address.to_string(), str::to_owned),
+                    hint = "if it is your edge, name it with --trusted-edge",
+                    "an unknown edge calls; X-Forwarded-For ends with it, not with its visitor"
+                );
+            });
+        }
+        is_trusted
     }
 
     fn refuse_plaintext(&self, format: ReplyFormat) -> Response<ResponseBody> {

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::edge_ports::{self, EdgePorts, Prepared};
+use crate::clients::capacity::Capacity;
 use crate::config::{Config, EdgeConfig, ListenAddress};
 use crate::edge::certificates::Certificates;
 use crate::edge::status::EdgeStatus;
@@ -42,6 +43,7 @@ pub(super) struct BoundEdge {
 
 pub(super) struct Edge {
     pub(super) ports: EdgePorts,
+    capacity: Arc<Capacity>,
     certificates: Option<Arc<Certificates>>,
     /// None without a registry.
     client: Option<Client>,
@@ -112,6 +114,7 @@ impl Edge {
         config: &Config,
         directory: &Arc<Directory>,
         workers: &[UnboundedSender<OpenListener>],
+        capacity: &Arc<Capacity>,
     ) -> Result<Option<Edge>, Error> {
         let (Some(bound), Some(settings)) = (bound, &config.edge) else {
             return Ok(None);
@@ -127,6 +130,7 @@ impl Edge {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut edge = Edge {
             ports: EdgePorts::new(Arc::clone(directory), workers.to_vec(), bound.sockets),
+            capacity: Arc::clone(capacity),
             certificates: bound.certificates,
             client,
             entry,
@@ -212,6 +216,7 @@ impl Edge {
             let listeners = ingress_entry::ports(entry, settings);
             plans.extend(listeners.map_err(|error| Error::usage(error.to_string()))?);
         }
+        plan::add_redirects(&mut plans, settings);
         self.ports.prepare(plans, config)
     }
 
@@ -250,7 +255,14 @@ impl Edge {
         if let Some(certificates) = &self.certificates {
             status.certificates = certificates.in_use();
             status.faults.extend(certificates.faults());
+            status.warnings = certificates.warnings(self.ports.https_hosts());
         }
+        for warning in &status.warnings {
+            if !self.status.borrow().warnings.contains(warning) {
+                tracing::warn!(reason = warning, "clients may refuse the edge's HTTPS");
+            }
+        }
+        status.warnings.extend(self.capacity.shortage());
 
         let earlier = self.status.borrow().unready.clone();
         if let Some(reason) = status

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::fixed_ports::distribute;
 use super::upstream_ports::Undiscovered;
 use crate::clients::usage::Clients;
-use crate::config::{Config, EdgeConfig, ListenAddress, Timeouts, UpstreamConfig};
+use crate::config::{Config, EdgeConfig, HostPattern, ListenAddress, Timeouts, UpstreamConfig};
 use crate::edge::certificates::Certificates;
 use crate::edge::plan::PortPlan;
 use crate::edge::rules::{EdgePort, Parts, PortRules};
@@ -254,6 +254,14 @@ impl EdgePorts {
             closed,
             sockets,
         });
+    }
+
+    /// The hosts of the routes at ports with TLS.
+    pub(super) fn https_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        let with_tls = self.open.iter().filter(|port| port.plan.tls.is_some());
+        with_tls
+            .flat_map(|port| port.plan.routes())
+            .map(|route| &route.host)
     }
 
     /// Closes the inherited sockets that no port has taken.

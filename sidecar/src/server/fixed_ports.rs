@@ -116,7 +116,7 @@ pub(super) async fn open_inbound(
         ListenerTarget::Inbound(Inbound::new(
             application,
             reporter.clone(),
-            inbound.requests_max,
+            inbound,
             mutual_tls.clone(),
             limiter.clone(),
         ))

@@ -316,7 +316,14 @@ impl Server {
             &pool.listeners,
         )
         .await?;
-        let edge = Edge::start(self.edge, &config, &directory, &pool.listeners).await?;
+        let edge = Edge::start(
+            self.edge,
+            &config,
+            &directory,
+            &pool.listeners,
+            &pool.capacity,
+        )
+        .await?;
         let mut upstream_ports =
             Ports::new(Arc::clone(&directory), pool.listeners, config.timeouts);
         upstream_ports.start(&config.upstreams, self.upstreams)?;
@@ -343,6 +350,7 @@ impl Server {
         let admin = Arc::new(Admin {
             directory: Arc::clone(&directory),
             workers: pool.workers.clone(),
+            capacity: pool.capacity,
             registration: registration.state(),
             liveness,
             phase: phase.subscribe(),

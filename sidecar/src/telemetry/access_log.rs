@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use http::HeaderValue;
 use serde_json::json;
 use tokio::sync::broadcast::{self, error::RecvError};
 
@@ -326,6 +327,27 @@ impl Line {
         }
     }
 
+    /// Returns the fields that only a request from outside has.
+    fn visit(&self) -> Vec<(&'static str, String)> {
+        let Some(visit) = &self.record.visit else {
+            return Vec::new();
+        };
+        let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+
+        let mut fields = Vec::new();
+        fields.extend(visit.host.as_ref().map(|it| ("host", text(it))));
+        fields.extend(visit.user_agent.as_ref().map(|it| ("user_agent", text(it))));
+        if let Some(mut referrer) = visit.referrer.as_ref().map(text) {
+            if !self.shows_query
+                && let Some(query) = referrer.find('?')
+            {
+                referrer.truncate(query);
+            }
+            fields.push(("referrer", referrer));
+        }
+        fields
+    }
+
     /// Returns the second field of the request's `traceparent`.
     fn trace_id(&self) -> Option<&str> {
         let parent = str::from_utf8(self.record.trace.as_ref()?.as_bytes()).ok()?;
@@ -380,6 +402,9 @@ impl Line {
         if let Some(status) = self.grpc_status {
             _ = write!(text, " grpc_status={status}");
         }
+        for (name, value) in self.visit() {
+            _ = write!(text, " {name}={value:?}");
+        }
         _ = writeln!(text, " outcome={}", self.outcome.name());
         text
     }
@@ -423,6 +448,9 @@ impl Line {
         }
         if let Some(status) = self.grpc_status {
             line["grpc_status"] = json!(status);
+        }
+        for (name, value) in self.visit() {
+            line[name] = json!(value);
         }
         format!("{line}\n")
     }

@@ -4,8 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use http::header::{HOST, REFERER, USER_AGENT};
 use http::uri::PathAndQuery;
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, Request, StatusCode};
 
 use super::trace::{Parent, Span};
 use crate::outcome::CallOutcome;
@@ -34,10 +35,36 @@ pub(crate) struct Record {
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
     pub(crate) subject: Subject,
+    /// Only at the edge.
+    pub(crate) visit: Option<Box<Visit>>,
     pub(crate) trace: Option<Parent>,
     pub(crate) begun: Instant,
     /// Its place in a sampled trace.
     pub(crate) span: Option<Span>,
+}
+
+/// What a request from outside says about itself.
+#[derive(Clone)]
+pub(crate) struct Visit {
+    pub(crate) host: Option<HeaderValue>,
+    pub(crate) user_agent: Option<HeaderValue>,
+    pub(crate) referrer: Option<HeaderValue>,
+}
+
+impl Visit {
+    pub(crate) fn of<B>(request: &Request<B>) -> Visit {
+        let header = |name| request.headers().get(name).cloned();
+        let authority = request.uri().authority();
+        Visit {
+            // Without user and password, which an invalid target may have.
+            host: match authority.and_then(|it| it.as_str().rsplit('@').next()) {
+                Some(host) => host.parse().ok(),
+                None => header(HOST),
+            },
+            user_agent: header(USER_AGENT),
+            referrer: header(REFERER),
+        }
+    }
 }
 
 impl Record {
@@ -47,6 +74,7 @@ impl Record {
             client,
             caller,
             subject,
+            visit: None,
             trace: None,
             begun: Instant::now(),
             span: None,

@@ -21,6 +21,7 @@ use prometheus_client::registry::Registry;
 use super::metrics::{
     CLASSES, Counters, InstanceView, UpstreamView, WorkerCounters, durations, failures,
 };
+use crate::clients::limits::Limit;
 use crate::outcome::{CallOutcome, Failure};
 
 /// The content type of [`Scrape::into_text`].
@@ -31,6 +32,8 @@ pub(crate) const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub(crate) struct Scrape {
     pub(crate) upstreams: Vec<UpstreamView>,
     pub(crate) workers: Vec<Arc<WorkerCounters>>,
+    /// How often clients have reached each limit.
+    pub(crate) limits: Vec<(Limit, u64)>,
     pub(crate) log_dropped: u64,
     pub(crate) ready: bool,
 }
@@ -97,6 +100,12 @@ impl Scrape {
         refused.sample(&[("reason", "client-limit")], over_limit)?;
         let failed_handshakes = self.sum_of_workers(|worker| &worker.failed_handshakes);
         refused.sample(&[("reason", "handshake")], failed_handshakes)?;
+
+        let help = "Times that clients have reached a limit.";
+        let mut limits = self.family(page, "callboard_sidecar_limits_reached_total", help)?;
+        for (limit, times) in &self.limits {
+            limits.sample(&[("limit", limit.name())], *times)?;
+        }
 
         // Only these kinds of failure occur before a request has an upstream.
         let help = "Requests refused because they named no available service, or for a limit of \
@@ -378,6 +387,7 @@ mod tests {
         let worker = WorkerCounters::default();
         worker.failed(Failure::NoRoute);
         let page = Scrape {
+            limits: Vec::new(),
             upstreams: vec![view],
             workers: vec![worker.into()],
             log_dropped: 0,

@@ -14,6 +14,7 @@ use std::time::Duration;
 use callboard_cluster::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
 use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
+use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
@@ -489,6 +490,8 @@ where
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
+        .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
+        .max_local_error_reset_streams(STREAM_ERRORS_MAX)
         .max_header_list_size(HEADER_LIST_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::http2::STREAM_ERRORS_MAX;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -174,7 +175,8 @@ impl Port {
         // without end count too. The caller may cancel all its waiting requests at once.
         builder
             .max_concurrent_streams(4 * REQUESTS_MAX as u32)
-            .max_pending_accept_reset_streams(REQUESTS_MAX);
+            .max_pending_accept_reset_streams(REQUESTS_MAX)
+            .max_local_error_reset_streams(STREAM_ERRORS_MAX);
 
         // Ends when greetings stay away. Once one was accepted, the wait is longer, because large
         // bodies may delay the next.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -267,7 +268,9 @@ async fn connection(
         .http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(IDLE_MAX)
-        .max_concurrent_streams(REQUESTS_MAX);
+        .max_concurrent_streams(REQUESTS_MAX)
+        .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
+        .max_local_error_reset_streams(STREAM_ERRORS_MAX);
 
     // The time limit for headers does not cover a caller that stops within the preface of HTTP/2.
     // So a connection without any request is closed after `IDLE_MAX`.

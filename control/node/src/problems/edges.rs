@@ -12,7 +12,8 @@ use super::upkeep;
 
 const RENEW: &str = "renew it in the edge's --cert-dir, or remove it there; the edge needs no \
                      restart";
-const CORRECT: &str = "correct it; until then the edge serves what it had before";
+const CORRECT: &str =
+    "correct it at the edge; instead of a broken file or entry, it uses the last one";
 
 /// Adds a problem for each fault that an edge proxy reports, and for each of its certificates that
 /// expires soon or is not valid.

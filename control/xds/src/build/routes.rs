@@ -374,7 +374,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
             policy.cookie = Some(HashCookie {
                 name,
                 ttl,
-                path: settings.path,
+                path: settings.path_or_root().to_owned(),
             });
         }
         "query_parameter" => policy.query_parameter = Some(HashQuery { name }),

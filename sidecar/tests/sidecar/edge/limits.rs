@@ -6,6 +6,8 @@ use std::time::Duration;
 use callboard::catalog::Catalog;
 use callboard_sidecar::{Config, Source};
 use http::Request;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{connect_from, get_from, port, send, start};
@@ -88,7 +90,7 @@ async fn a_flood_of_resets_ends_the_connection_of_its_client_only() {
     let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
     let connection = tokio::spawn(connection);
 
-    // Each round waits until its requests have arrived, so that h2's own limit is not reached.
+    // Each round waits until its requests have arrived.
     let flood = async {
         while !connection.is_finished() {
             let arrived = web.requests() + 60;
@@ -144,5 +146,68 @@ async fn a_silent_client_and_a_slow_head_are_disconnected() {
     slow.write("GET / HTTP/1.1\r\nhost: a\r\n").await;
     let closed = async { (silent.rest().await, slow.rest().await) };
     assert_eq!(timeout(PATIENCE, closed).await.unwrap(), Default::default());
+    edge.end().await.unwrap();
+}
+
+/// Encodes a frame of HTTP/2.
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [
+        &[0, 0, payload.len() as u8, kind, flags][..],
+        &stream.to_be_bytes(),
+        payload,
+    ]
+    .concat()
+}
+
+#[tokio::test]
+async fn cancellations_that_arrive_together_leave_the_connection_open() {
+    let web = Instance::named("web").await;
+    let edge = start(
+        "routes = ['*=web']",
+        vec![("web", vec![web.endpoint("web-1")])],
+    )
+    .await;
+    let inside = Sidecar::of("web", vec![web.endpoint("web-1")]).await;
+
+    let get = |stream| frame(1, 5, stream, b"\x82\x86\x84\x01\x01a");
+    let mut burst = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    burst.extend(frame(4, 0, 0, &[]));
+    for stream in (1..800).step_by(2) {
+        burst.extend(get(stream));
+        burst.extend(frame(3, 0, stream, &[0, 0, 0, 8]));
+    }
+    burst.extend(get(801));
+
+    for address in [port(&edge, "http"), inside.port("web")] {
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        socket.write_all(&burst).await.unwrap();
+        let mut received = Vec::new();
+        while !String::from_utf8_lossy(&received).contains("web\nGET /") {
+            let read = timeout(PATIENCE, socket.read_buf(&mut received))
+                .await
+                .unwrap();
+            assert_ne!(read.unwrap(), 0);
+        }
+    }
+    edge.end().await.unwrap();
+    inside.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_upload_has_a_megabyte_in_flight_and_no_more() {
+    let (edge, _web) = edge_with("").await;
+    let socket = TcpStream::connect(port(&edge, "http")).await.unwrap();
+    let handshake = h2::client::Builder::new()
+        .max_send_buffer_size(8 << 20)
+        .handshake::<_, bytes::Bytes>(socket);
+    let (mut client, connection) = handshake.await.unwrap();
+    let connection = tokio::spawn(connection);
+
+    let request = Request::post("http://a/hang").body(()).unwrap();
+    let (_response, mut body) = client.send_request(request, false).unwrap();
+    body.reserve_capacity(8 << 20);
+    until(async || body.capacity() == 1 << 20).await;
+
+    connection.abort();
     edge.end().await.unwrap();
 }

@@ -1,7 +1,9 @@
 //! The edge: its routes, its TLS, and what it does not let a client from outside do.
 
 mod calls;
+mod idle;
 mod limits;
+mod load_balancer;
 mod routes;
 mod tls;
 mod untrusted;

@@ -1,7 +1,7 @@
 //! Only a service that a route names is reached, and it sees the path by which it was chosen.
 
 use super::{port, send, start};
-use crate::common::{Instance, Raw, Sidecar, get};
+use crate::common::{Instance, Raw, Sidecar, ask, get};
 
 async fn shop() -> (Sidecar, [Instance; 3]) {
     let web = Instance::named("web").await;
@@ -28,6 +28,8 @@ async fn a_path_is_normalized_before_its_route_is_chosen() {
         ("shop.test", "/api/%2e%2e/x", "web\nGET /x\n"),
         ("shop.test", "/api/a%2Fb", "api\nGET /a%2Fb\n"),
         ("a.b.test", "/public/x", "api\nGET /public/x\n"),
+        ("shop.test", "/api/a//%7Eb?c", "api\nGET /a//%7Eb?c\n"),
+        ("shop.test", "/a//b/../c", "web\nGET /a/c\n"),
         ("other", "http://shop.test/api/x", "api\nGET /x\n"),
     ] {
         let (status, body) = send(&edge, &format!("GET {target}"), &format!("host: {host}")).await;
@@ -77,5 +79,26 @@ async fn a_service_without_instances_leaves_the_edge_ready() {
     let edge = start("routes = ['*=web']", Vec::new()).await;
     assert_eq!(send(&edge, "GET /", "host: a").await.0, 503);
     assert_eq!(get(edge.addresses.admin, "x", "/ready").await.0, 200);
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_redirect_keeps_the_rest_of_the_url() {
+    let settings = "routes = ['a=web']\nredirects = ['www.a=a', 'a/old=/', 'b=https://a/b']";
+    let edge = start(settings, Vec::new()).await;
+    for (host, target, location) in [
+        ("www.a", "/x?y", "http://a/x?y"),
+        ("www.a:8080", "/", "http://a:8080/"),
+        ("a", "/old", "http://a/"),
+        ("a", "/old//other.test", "http://a//other.test"),
+        ("b:8080", "/x", "https://a/b/x"),
+    ] {
+        let request = format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n\r\n");
+        let (head, _) = ask(port(&edge, "http"), &request).await;
+        assert!(
+            head.contains(" 308 ") && head.contains(&format!("location: {location}\r\n")),
+            "{head}"
+        );
+    }
     edge.end().await.unwrap();
 }

@@ -183,7 +183,7 @@ async fn plain_http_is_redirected_apart_from_the_challenge_of_acme() {
             let request = format!("GET {path} HTTP/1.1\r\nhost: {host}:{port}\r\n\r\n");
             ask(address, &request).await.0
         };
-        let location = format!("location: https://a.test:{}/b?c\r\n", https.port());
+        let location = format!("location: https://a.test:{}//b?c\r\n", https.port());
         let head = get("a.test", "//b?c").await;
         assert!(head.contains(" 308 ") && head.contains(&location), "{head}");
 
@@ -199,5 +199,40 @@ async fn plain_http_is_redirected_apart_from_the_challenge_of_acme() {
                 .contains(" 308 ")
         );
     }
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_bought_certificate_gets_its_bundle_and_wins_over_a_forgotten_one() {
+    let site = Site::new();
+    let forgotten = rcgen::generate_simple_self_signed(["a.b.test".to_owned()]).unwrap();
+    site.write(
+        "a.pem",
+        &(forgotten.cert.pem() + &forgotten.signing_key.serialize_pem()),
+    );
+
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "An intermediate CA");
+    let intermediate = params.signed_by(&key, &site.issuer).unwrap();
+    site.write("ca_bundle.crt", &(site.root.pem() + &intermediate.pem()));
+    let seller = Issuer::new(params, key);
+
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(["*.b.test".to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(3000, 1, 1);
+    let bought = params.signed_by(&key, &seller).unwrap();
+    site.write("certificate.crt", &bought.pem());
+    site.write("private.key", &key.serialize_pem());
+
+    let web = Instance::named("web").await;
+    let edge = site.start(&web).await;
+    assert_eq!(
+        site.chain(&edge, "a.b.test").await,
+        [bought.der().clone(), intermediate.der().clone()]
+    );
     edge.end().await.unwrap();
 }

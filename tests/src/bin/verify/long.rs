@@ -64,6 +64,15 @@ pub(crate) const STEPS: &[Step] = &[
         },
     ),
     Step::new(
+        "edge",
+        "a crowd of visitors beside nginx, and h2spec",
+        || {
+            prepare((INSTALL.run)())?;
+            install::all(&[], &[tools::H2SPEC])?;
+            tests("binary(=data_plane) and test(/^visitors::.*long_/)")
+        },
+    ),
+    Step::new(
         "bridge",
         "100,000 keys, an import of 500 MB, and locks, failures and upgrades in a move",
         || {
