@@ -96,7 +96,7 @@ fn an_ejected_instance_is_named_although_calls_succeed() {
     check(
         &doubted,
         0,
-        "skip  80.0% success, 1.0 calls/s: too few calls to judge",
+        "skip  80.0% success, 1.0 calls/s: too few or too brief failures for a problem",
     );
 
     let ejected = summary(

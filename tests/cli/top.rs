@@ -56,7 +56,7 @@ fn services_callers_and_ejections_are_listed() {
     };
     let cart = "cart 100% 200 0% 3.8ms 5.0ms 0";
     let db = "db 90.0% 10.0 4.0% - - 1";
-    let problem = "db: 10% of calls fail (5 of 50, 2 unanswered); db-1 on a: 5 of 5 calls failed, \
+    let problem = "db: 1 instance is ejected; db-1 on a: 5 of 5 calls failed, \
                    2 unanswered, ejected by web (no connection)";
     let heading = "SERVICE SUCCESS CALLS/S UNANSWERED P50 P99 EJECTED";
     assert_eq!(

@@ -32,7 +32,12 @@ await drive(async (page, { expect }) => {
   await page.getByText("the reader (web-reader) may, for all names:").waitFor();
   await accessible(page);
   await page.keyboard.press("Escape");
+  const asked = page.waitForResponse((response) => response.request().postData()?.includes('"Segment":"web"'));
   await page.getByRole("link", { name: "web", exact: true }).click();
+  await (await asked).finished();
+  await page.getByRole("link", { name: "web", exact: true }).waitFor();
+  const start = page.getByRole("button", { name: "Start a release" });
+  assert.equal(await start.count(), 0, "a reader is offered no release");
   await page.getByRole("link", { name: "web", exact: true }).click();
 
   // The refusal of the server is shown where the action was.
@@ -46,6 +51,8 @@ await drive(async (page, { expect }) => {
   await page.getByRole("button", { name: "Maintenance" }).click();
   await page.getByRole("button", { name: "Start maintenance" }).click();
   await page.getByRole("button", { name: "End maintenance" }).waitFor();
+  await page.goBack();
+  await start.waitFor();
 
   assert.ok(urls.every((url) => !url.includes(reader.SecretID) && !url.includes("token=")), "the token is in no URL");
   assert.equal(await page.evaluate(() => JSON.stringify(localStorage)).then((kept) => kept.includes(reader.SecretID)), false);

@@ -10,6 +10,7 @@
 //! | `login`, `pod` | logins, the hooks of a pod, and what the sidecar takes from one |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
 //! | `edge`, `visitors` | an edge with its entry and its problems; with Chromium, Express and a crowd |
+//! | `diagnosis` | incidents and harmless events in a chain of services, and the problems that they raise |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
 //! | `matrix` | each way to call with each feature |
@@ -26,6 +27,7 @@ mod certificate_files;
 mod chaos;
 mod cold_start;
 mod contract;
+mod diagnosis;
 mod edge;
 mod examples;
 mod failover;

@@ -32,13 +32,11 @@ struct Costs {
 }
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
-    let earlier = match released() {
-        Some(program) => costs(&program, effort, false).await?,
-        None => Costs::default(),
-    };
-
-    // A process sends an earlier leader only the fields that it knows.
     for (name, is_detailed) in [("callers' totals", false), ("endless routes", true)] {
+        let earlier = match released() {
+            Some(program) => costs(&program, effort, is_detailed).await?,
+            None => Costs::default(),
+        };
         let ours = costs(Path::new(PROGRAM), effort, is_detailed).await?;
         for (what, unit, ours, earlier) in [
             ("CPU", "% of a core", ours.cpu_percent, &earlier.cpu_percent),
@@ -83,11 +81,14 @@ async fn send(
 ) -> Result<()> {
     let pause = Duration::from_millis(INTERVAL_MS.into()) / INSTANCES as u32;
     let mut pace = tokio::time::interval(pause);
+    let mut receipt = Value::Null;
     for _ in 0..intervals * INSTANCES {
         pace.tick().await;
-        let body = summary(*sent, is_detailed).to_string();
+        // A process sends a leader only the fields that it knows.
+        let is_detailed = is_detailed && receipt["Detailed"] == true;
+        let body = summary(*sent, is_detailed, receipt["Diagnoses"] == true).to_string();
         let reply = connection.put("/v1/traffic", &body).await?;
-        let receipt: Value = serde_json::from_slice(reply.body)?;
+        receipt = serde_json::from_slice(reply.body)?;
         ensure!(receipt["Stored"] == true, "a summary was not stored");
 
         *sent += 1;
@@ -101,7 +102,7 @@ async fn send(
 }
 
 /// An instance calls ten instances of the next service, and serves calls from outside.
-fn summary(number: usize, is_detailed: bool) -> Value {
+fn summary(number: usize, is_detailed: bool, has_latencies: bool) -> Value {
     let instance = number % INSTANCES;
     let next = (instance + 1) % SERVICES;
     let mut made = calls((0..10).map(|at| next + at * SERVICES).collect());
@@ -113,8 +114,8 @@ fn summary(number: usize, is_detailed: bool) -> Value {
 
     if is_detailed {
         let mut served = calls(vec![instance]);
-        add_details(&mut made, 2 * number);
-        add_details(&mut served, 2 * number + 1);
+        add_details(&mut made, 2 * number, has_latencies);
+        add_details(&mut served, 2 * number + 1, has_latencies);
         made["Marked"] = json!(true);
         summary["Served"] = json!([{"Calls": served}]);
     }
@@ -134,10 +135,16 @@ fn calls(instances: Vec<usize>) -> Value {
 }
 
 /// Adds as many routes and samples as two rows may have. No other `row` has these routes.
-fn add_details(calls: &mut Value, row: usize) {
+fn add_details(calls: &mut Value, row: usize, has_latencies: bool) {
     let route = |at: usize| format!("GET /catalog/shelf-{row}/item-{at}");
-    let routes = (0..ROUTES_MAX)
-        .map(|at| json!({"Route": route(at), "Calls": 10, "Durations": durations(10)}));
+    let routes = (0..ROUTES_MAX).map(|at| {
+        let mut calls = json!({"Route": route(at), "Calls": 10, "Durations": durations(10)});
+        if has_latencies {
+            calls["Latencies"] = json!([[61, 2], [63, 5], [64, 2], [66, 1]]);
+            calls["TypicalUs"] = json!(4000);
+        }
+        calls
+    });
     let instance = calls["Endpoints"][0].clone();
     let samples = (0..SAMPLES_MAX / 2).map(|at| {
         json!({

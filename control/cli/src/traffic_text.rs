@@ -19,6 +19,13 @@ pub(crate) fn unreported(services: &[String]) -> String {
     }
 }
 
+/// Says that a new leader cannot compare yet.
+pub(crate) fn young_history(seconds: u64) -> String {
+    format!(
+        "the leader is new and knows only the last {seconds} s of calls, so a change for the worse may be missed"
+    )
+}
+
 /// The first row of a table.
 pub(crate) fn heading(labels: &[&str]) -> Vec<Cell> {
     labels

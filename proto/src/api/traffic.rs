@@ -5,11 +5,14 @@
 
 mod failure_log;
 mod failures;
+pub mod latencies;
+mod process;
 mod route;
 
 #[allow(deprecated, reason = "re-exports the item of an earlier release")]
 pub use failure_log::FailureLog;
 pub use failures::{FAILURES_MAX, FailureCount};
+pub use process::{ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX};
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +79,9 @@ pub struct TrafficSummary {
     /// Present if the process is an edge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub edge: Option<EdgeState>,
+    /// Present for an edge or a worker, and when an application of `run` has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub life: Option<ProcessLife>,
 }
 
 /// What the operator of an edge has to keep up. Its texts are printable ASCII.
@@ -92,6 +98,27 @@ pub struct EdgeState {
     /// The files and the config entry that it cannot use, each with the reason; at most 8.
     #[serde(deserialize_with = "null_as_empty")]
     pub faults: Vec<String>,
+    /// The requests that it has refused itself in about the last minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<EdgeRefusals>,
+}
+
+/// The requests that an edge has passed to no service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct EdgeRefusals {
+    /// Those that no route takes.
+    pub no_route: u64,
+    /// Those beyond a limit of their client.
+    pub over_limit: u64,
+    /// The malformed ones.
+    pub malformed: u64,
+    /// A host without a route for which visitors keep asking, if it seems to be meant; else empty.
+    pub wanted_host: String,
+    /// The host of a route without requests that differs from it by a letter or two; else empty.
+    pub similar_host: String,
 }
 
 /// A certificate that an edge presents to its clients.
@@ -143,6 +170,9 @@ pub struct ServiceCalls {
     pub service: String,
     /// Attempts at its endpoints, and calls that found no endpoint.
     pub calls: u64,
+    /// The HTTP attempts that have ended, whereas `Calls` counts those that have begun.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended: Option<u64>,
     /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection,
     /// a status that the other endpoints do not give, a refusal by an intention or a rate
     /// limit, or no endpoint.
@@ -204,11 +234,72 @@ pub struct RouteCalls {
     pub unanswered: u64,
     /// Timed attempts by duration, in the buckets of the service's `Durations`.
     pub durations: Durations,
+    /// The same, as pairs of a bucket and its calls. Bucket N begins at 16 × 2^(N/8) microseconds.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub latencies: Vec<(u8, u32)>,
+    /// The geometric mean of the times to a response that is no error, in microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_us: Option<u32>,
+    /// The attempts with status 401 or 403. These and the next two are no `Errors`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub forbidden: u64,
+    /// Those with status 404.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub not_found: u64,
+    /// Those with another status of 4xx.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub invalid: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl RouteCalls {
+    /// The attempts that have neither failed nor got a status of 4xx.
+    #[must_use]
+    pub fn good(&self) -> u64 {
+        let others = [
+            self.errors,
+            self.unanswered,
+            self.forbidden,
+            self.not_found,
+            self.invalid,
+        ];
+        others.into_iter().fold(self.calls, u64::saturating_sub)
+    }
+
     /// Adds the calls of another row.
     pub fn add(&mut self, other: &Self) {
+        // This comes first, because it weighs the rows by their calls.
+        self.typical_us = match (self.typical_us, other.typical_us) {
+            (Some(own_us), Some(other_us)) => {
+                let weight =
+                    other.good() as f64 / (self.good() as f64 + other.good() as f64).max(1.0);
+                Some(
+                    (f64::from(own_us).powf(1.0 - weight) * f64::from(other_us).powf(weight))
+                        .round() as u32,
+                )
+            }
+            (own_us, other_us) => own_us.or(other_us),
+        };
+        for &(bucket, calls) in &other.latencies {
+            match self
+                .latencies
+                .iter_mut()
+                .find(|(known, _)| *known == bucket)
+            {
+                Some((_, sum)) => *sum = sum.saturating_add(calls),
+                None => self.latencies.push((bucket, calls)),
+            }
+        }
+
+        self.forbidden = self.forbidden.saturating_add(other.forbidden);
+        self.not_found = self.not_found.saturating_add(other.not_found);
+        self.invalid = self.invalid.saturating_add(other.invalid);
         self.calls = self.calls.saturating_add(other.calls);
         self.errors = self.errors.saturating_add(other.errors);
         self.unanswered = self.unanswered.saturating_add(other.unanswered);
@@ -258,6 +349,15 @@ pub struct Connections {
     pub sent_bytes: u64,
     /// The bytes from the service to the caller in this period.
     pub received_bytes: u64,
+    /// How often the service has sent bytes after its caller had, in this period.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub responses: u64,
+    /// The waits for those responses, and for those that never came, in microseconds.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub waited_us: u64,
+    /// The open connections on which the caller has sent last.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub waiting: u64,
 }
 
 /// The calls to one endpoint.
@@ -332,4 +432,6 @@ pub struct TrafficReceipt {
     /// Whether the leader knows routes, samples and served calls. Earlier releases log them as
     /// unknown fields.
     pub detailed: bool,
+    /// Whether it also knows latencies, classes of status, waits and the lives of processes.
+    pub diagnoses: bool,
 }

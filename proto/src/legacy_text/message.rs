@@ -54,7 +54,7 @@ impl CallStatus {
     /// Reads the cause in a summary of traffic.
     #[must_use]
     pub fn of_cause(cause: &str) -> Option<CallStatus> {
-        let number = |prefix| cause.strip_prefix(prefix)?.parse().ok();
+        let number = |prefix| cause.strip_prefix(prefix)?.split(' ').next()?.parse().ok();
         let http = number("status ").map(CallStatus::Http);
         http.or_else(|| number("gRPC status ").map(CallStatus::Grpc))
     }

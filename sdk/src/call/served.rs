@@ -212,6 +212,9 @@ impl ServedCall {
 
 impl Drop for ServedCall {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.fail(Failure::Panic);
+        }
         if self.record.status.is_none() {
             self.record.took_us = self.elapsed_us();
         }

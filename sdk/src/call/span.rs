@@ -74,6 +74,7 @@ impl CallSpan {
             http.request.method = request.method().as_str(),
             http.route = matched_path(request).filter(|_| grpc().is_none()),
             url.path = request.uri().path(),
+            url.scheme = request.uri().scheme_str().unwrap_or("http"),
             rpc.system = grpc().map(|_| "grpc"),
             rpc.service = grpc().map(|(service, _)| service),
             rpc.method = grpc().map(|(_, method)| method),

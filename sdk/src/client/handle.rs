@@ -330,6 +330,21 @@ impl Client {
         self.ensure_summaries();
     }
 
+    /// Reports even without calls from now on, so that the registry misses this process if it ends
+    /// without [`Self::report_exit`].
+    #[doc(hidden)]
+    pub fn report_presence(&self) {
+        self.base.traffic.set_life(|life| life.watched = true);
+        self.ensure_summaries();
+    }
+
+    /// Says in the last summary how this process or its application has ended.
+    #[doc(hidden)]
+    pub fn report_exit(&self, exit: callboard_proto::api::traffic::ProcessExit) {
+        self.base.traffic.set_life(|life| life.exit = Some(exit));
+        self.ensure_summaries();
+    }
+
     /// Returns a new client with the same settings, for other servers.
     ///
     /// # Errors
@@ -343,10 +358,14 @@ impl Client {
         .build()
     }
 
-    /// Ends everything the client started: deregisters instances, ends watches, logs out and closes
-    /// connections. Returns when no task of the client is left. Balancers keep their last
-    /// snapshot.
+    /// Ends everything the client started: reports its last calls, deregisters instances, ends
+    /// watches, logs out and closes connections. Returns when no task of the client is left.
+    /// Balancers keep their last snapshot.
     pub async fn shutdown(&self) {
+        if self.started.traffic.get().is_some() {
+            self.base.traffic.finish().await;
+        }
+
         let registry = &self.base.registry;
         registry.shutdown().cancel();
         self.services.lock().clear();

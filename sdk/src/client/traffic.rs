@@ -15,10 +15,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use callboard_proto::api::traffic::{
-    Durations, ENDPOINTS_MAX, EdgeState, EndpointCalls, INTERVAL_MS, ServiceCalls, TrafficSummary,
+    Durations, ENDPOINTS_MAX, EdgeState, EndpointCalls, INTERVAL_MS, ProcessLife, ServiceCalls,
+    TrafficSummary,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use self::delivery::Delivery;
 use self::limits::limit_size;
@@ -31,6 +33,8 @@ use crate::snapshot::{Member, Snapshot};
 
 /// The caller name of a client that has no name and registers nothing.
 const UNNAMED: &str = "unnamed";
+/// How long a shutdown waits for the delivery of the last summary.
+const LAST_DELIVERY_MAX: Duration = Duration::from_secs(2);
 /// How often the task looks for a reason to send a summary early.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -47,6 +51,10 @@ pub(super) struct Traffic {
     servers: Mutex<Vec<Weak<ServedLog>>>,
     /// The state of the edge whose calls this client makes.
     edge: Mutex<Option<EdgeState>>,
+    life: Mutex<Option<ProcessLife>>,
+    /// Asks for the last summary, and says that it has been sent.
+    ending: CancellationToken,
+    ended: CancellationToken,
 }
 
 /// Counters of a service, with their values at the last summary.
@@ -102,6 +110,24 @@ impl Traffic {
         *self.edge.lock() = Some(state);
     }
 
+    pub(super) fn set_life(&self, change: impl FnOnce(&mut ProcessLife)) {
+        let mut life = self.life.lock();
+        let life = life.get_or_insert_default();
+        life.host = host_name();
+        change(life);
+    }
+
+    /// Has the running task send the calls since its last summary, which may be all of a short job.
+    pub(super) async fn finish(&self) {
+        self.ending.cancel();
+        if tokio::time::timeout(LAST_DELIVERY_MAX, self.ended.cancelled())
+            .await
+            .is_err()
+        {
+            tracing::debug!("the last traffic summary was not delivered in time");
+        }
+    }
+
     /// Lets requests be marked before the first summary, unless the registry is Consul.
     pub(super) async fn begin_marks(self: Arc<Self>, api: Arc<Api>) {
         if api
@@ -126,7 +152,7 @@ impl Traffic {
     }
 
     /// Sends the registry a periodic summary of this client's calls, for the console and `callboard
-    /// top`. Runs until the future is dropped. `snapshots` returns the current snapshot of every
+    /// top`. Runs until [`Self::finish`]. `snapshots` returns the current snapshot of every
     /// watched service.
     ///
     /// A summary covers the period since the previous one: normally [`INTERVAL_MS`], or longer if
@@ -149,11 +175,17 @@ impl Traffic {
         let mut last_period_had_bad_calls = false;
         let mut bad_calls_before = 0;
 
-        loop {
+        let _ended = self.ended.drop_guard_ref();
+        let mut is_last = false;
+
+        while !is_last {
             let pause_ms = delivery.pause_ms;
             let may_end_early = !last_period_had_bad_calls && pause_ms == INTERVAL_MS;
             let is_urgent = || may_end_early && bad_calls(&snapshots()) > bad_calls_before;
-            pause(pause_ms, is_urgent).await;
+            self.ending
+                .run_until_cancelled(pause(pause_ms, is_urgent))
+                .await;
+            is_last = self.ending.is_cancelled();
 
             let new_bad_calls = increase(&mut bad_calls_before, bad_calls(&snapshots()));
             last_period_had_bad_calls = new_bad_calls > 0;
@@ -176,11 +208,14 @@ impl Traffic {
             }
             summary.clock = wrong_clock();
             summary.edge.clone_from(&self.edge.lock());
+            summary.life.clone_from(&self.life.lock());
             limit_size(&mut summary);
 
             let has_calls = !summary.services.is_empty() || !summary.served.is_empty();
-            let is_idle = !has_calls && summary.clock.is_none() && summary.edge.is_none();
-            let is_still_idle = last_period_was_idle && is_idle;
+            let has_state =
+                summary.clock.is_some() || summary.edge.is_some() || summary.life.is_some();
+            let is_idle = !has_calls && !has_state;
+            let is_still_idle = (last_period_was_idle || is_last) && is_idle;
             last_period_was_idle = is_idle;
             if !is_still_idle || delivery.is_forbidden() {
                 delivery.deliver(&api, summary).await;
@@ -241,7 +276,16 @@ impl Traffic {
                 report.errors + report.unanswered > 0 || !report.routes.is_empty();
             let has_response = report.endpoints.iter().any(|row| row.typical_us.is_some());
             report.waiting = (1..=in_flight).contains(&report.calls)
-                && !(has_ended_calls || has_response || report.connections.is_some());
+                && !(has_ended_calls
+                    || marks.some
+                    || marks.missing
+                    || has_response
+                    || report.connections.is_some());
+
+            // The log has all calls over HTTP, but of others only the failed ones.
+            if report.connections.is_none() && (marks.some || marks.missing || report.waiting) {
+                report.ended = Some(report.routes.iter().map(|row| row.calls).sum());
+            }
 
             // The servers have reported every call without a mark, which the registry must know.
             // Only a call that has ended tells whether it had one.
@@ -303,6 +347,9 @@ fn add_details(period: Period, snapshot: &Snapshot, service: &mut ServiceCalls) 
         sum.open += connections.open;
         sum.sent_bytes += connections.sent_bytes;
         sum.received_bytes += connections.received_bytes;
+        sum.responses += connections.responses;
+        sum.waited_us += connections.waited_us;
+        sum.waiting += connections.waiting;
     }
 }
 
@@ -350,6 +397,7 @@ impl WatchBaseline {
 
         service.service = snapshot.service().to_string();
         let mut bad_calls = std::mem::take(&mut period.bad_calls);
+        let abandoned = std::mem::take(&mut period.abandoned);
         add_details(period, snapshot, service);
 
         let mut rows = Vec::new();
@@ -361,7 +409,8 @@ impl WatchBaseline {
             // An endpoint that was never called needs no baseline.
             if stats.calls() > 0 {
                 let mut baseline = previous.get(&stats.key()).copied().unwrap_or_default();
-                baseline.report_growth(member, &mut row, service);
+                let abandoned = abandoned.get(&stats.key().in_log()).copied();
+                baseline.report_growth(member, abandoned.unwrap_or(0), &mut row, service);
                 row.bad_calls = bad_calls.remove(&stats.key().in_log()).unwrap_or_default();
                 self.endpoints.insert(stats.key(), baseline);
             }
@@ -391,10 +440,11 @@ impl WatchBaseline {
 
 impl EndpointBaseline {
     /// Writes the calls to an endpoint since the last summary into `row`, and adds them to the
-    /// totals of `service`.
+    /// totals of `service`. The counters have the `abandoned` calls as unanswered.
     fn report_growth(
         &mut self,
         member: &Member,
+        abandoned: u64,
         row: &mut EndpointCalls,
         service: &mut ServiceCalls,
     ) {
@@ -406,14 +456,15 @@ impl EndpointBaseline {
         let unused = increase(&mut self.unused, stats.unused());
         row.calls = increase(&mut self.calls, stats.calls()).saturating_sub(refusals + unused);
         row.errors = increase(&mut self.errors, stats.errors());
-        row.unanswered = increase(&mut self.unanswered, stats.unanswered());
+        row.unanswered =
+            increase(&mut self.unanswered, stats.unanswered()).saturating_sub(abandoned);
         service.calls += row.calls + refusals;
         service.errors += row.errors + refusals;
         service.unanswered += row.unanswered;
 
         // In a summary, a missing number of bad calls means that of the failed ones.
         let failed = row.errors + row.unanswered;
-        let bad = increase(&mut self.bad, total_bad);
+        let bad = increase(&mut self.bad, total_bad).saturating_sub(abandoned);
         if bad != failed {
             row.bad = Some(bad);
         }

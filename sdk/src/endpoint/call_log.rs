@@ -6,9 +6,11 @@
 //! lock. A full batch is added to the `tally`, which `client::traffic` takes for each summary.
 
 mod ended_call;
+mod route_row;
 mod route_tree;
 mod samples;
 mod tally;
+mod usual_times;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -19,6 +21,7 @@ pub(crate) use ended_call::{CallRecord, EndedCall};
 pub(crate) use tally::Period;
 use tally::Tally;
 
+use super::clock::Clock;
 use crate::thread_index::thread_index;
 
 /// The number of batches. Further threads share them.
@@ -36,6 +39,9 @@ pub(crate) struct CallLog {
     open: AtomicU64,
     sent_bytes: AtomicU64,
     received_bytes: AtomicU64,
+    responses: AtomicU64,
+    waited_us: AtomicU64,
+    waiting: AtomicU64,
 }
 
 /// The calls of one thread, on a cache line of their own.
@@ -74,6 +80,9 @@ impl CallLog {
         connections.open = self.open.load(Relaxed);
         connections.sent_bytes = self.sent_bytes.swap(0, Relaxed);
         connections.received_bytes = self.received_bytes.swap(0, Relaxed);
+        connections.responses = self.responses.swap(0, Relaxed);
+        connections.waited_us = self.waited_us.swap(0, Relaxed);
+        connections.waiting = self.waiting.load(Relaxed);
         period.connections = (connections != Connections::default()).then_some(connections);
         period
     }
@@ -96,6 +105,8 @@ pub struct OpenConnection {
     log: Arc<CallLog>,
     /// Whether the connection is counted as a call.
     is_call: AtomicBool,
+    /// Since when a caller waits for bytes, or 0. None at a server, because only callers report that.
+    waits_since_us: Option<AtomicU64>,
 }
 
 impl OpenConnection {
@@ -103,6 +114,7 @@ impl OpenConnection {
     pub(crate) fn of_caller(log: &Arc<CallLog>) -> Self {
         let mut connection = Self::of_server(Arc::clone(log));
         *connection.is_call.get_mut() = true;
+        connection.waits_since_us = Some(AtomicU64::new(0));
         connection
     }
 
@@ -113,6 +125,7 @@ impl OpenConnection {
         Self {
             log,
             is_call: AtomicBool::new(false),
+            waits_since_us: None,
         }
     }
 
@@ -121,12 +134,39 @@ impl OpenConnection {
     pub fn sent(&self, bytes: usize) {
         self.count_as_call();
         self.log.sent_bytes.fetch_add(bytes as u64, Relaxed);
+
+        if let Some(since_us) = &self.waits_since_us
+            && since_us.load(Relaxed) == 0
+            && bytes > 0
+        {
+            self.log.waiting.fetch_add(1, Relaxed);
+            since_us.store(Clock::process().micros().max(1), Relaxed);
+        }
     }
 
     /// Counts bytes from the service to the caller.
     #[inline]
     pub fn received(&self, bytes: usize) {
         self.log.received_bytes.fetch_add(bytes as u64, Relaxed);
+        if bytes > 0 && self.stop_waiting() {
+            self.log.responses.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Returns whether the caller was waiting.
+    fn stop_waiting(&self) -> bool {
+        let since_us = self
+            .waits_since_us
+            .as_ref()
+            .map_or(0, |it| it.swap(0, Relaxed));
+        if since_us == 0 {
+            return false;
+        }
+
+        let waited_us = Clock::process().micros().saturating_sub(since_us);
+        self.log.waited_us.fetch_add(waited_us, Relaxed);
+        self.log.waiting.fetch_sub(1, Relaxed);
+        true
     }
 
     /// Logs the failure of a connection at a server.
@@ -145,6 +185,7 @@ impl OpenConnection {
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
+        self.stop_waiting();
         self.log.open.fetch_sub(1, Relaxed);
     }
 }

@@ -45,6 +45,8 @@ pub enum Failure {
     Closing,
     /// The application recorded a failure itself.
     Other,
+    /// The handler of a server has panicked.
+    Panic,
 }
 
 /// The permission that a token lacks to see instances.
@@ -135,6 +137,7 @@ impl fmt::Display for Failure {
             Self::Broken => "broken connection",
             Self::Timeout => "timeout",
             Self::Cancelled => "cancelled by the caller",
+            Self::Panic => "the handler panicked",
             Self::Silent => "no data",
             Self::Denied => FailureCount::DENIED,
             Self::RateLimited => FailureCount::RATE_LIMITED,

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use callboard::route::SourceAddress;
 use callboard::route::Spelling;
@@ -17,7 +18,7 @@ use super::plan::Destination;
 use super::refusal::Refusal;
 use super::requested_host::RequestedHost;
 use super::routes::is_acme_challenge;
-use super::rules::{EdgePort, Route};
+use super::rules::{EdgePort, PortRules, Route};
 use crate::clients::outside::OutsideConnection;
 use crate::clients::request_body::RequestBody;
 use crate::clients::usage::RequestSlot;
@@ -55,6 +56,17 @@ impl EdgePort {
         client: IpAddr,
     ) -> Result<(Arc<WorkerUpstream>, Admitted), Refusal> {
         let rules = self.rules();
+        let admitted = self.admit_by(&rules, request, connection, client);
+        admitted.inspect_err(|refusal| rules.refusals.add(refusal))
+    }
+
+    fn admit_by(
+        &self,
+        rules: &PortRules,
+        request: &mut Request<RequestBody>,
+        connection: &OutsideConnection,
+        client: IpAddr,
+    ) -> Result<(Arc<WorkerUpstream>, Admitted), Refusal> {
         // The connection of a trusted proxy has no slot, so each request counts for its own client.
         let usage = match &connection.slot {
             Some(slot) => Arc::clone(slot.usage()),
@@ -76,6 +88,11 @@ impl EdgePort {
         let Some(route) = route else {
             return Err(Refusal::NoRoute(host.name));
         };
+        // All workers read the route, so it is written only once.
+        if !route.is_used.load(Relaxed) {
+            route.is_used.store(true, Relaxed);
+        }
+
         let takes_route = |path| {
             rules
                 .routes

@@ -21,6 +21,7 @@ pub(crate) mod ingress_entry;
 mod path;
 pub(crate) mod plan;
 pub(crate) mod refusal;
+mod refusal_log;
 mod requested_host;
 mod routes;
 pub(crate) mod rules;

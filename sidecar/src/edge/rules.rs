@@ -5,14 +5,18 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use callboard::route::HeaderChanges;
+use callboard_proto::api::traffic::EdgeRefusals;
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use rustls::ServerConfig;
 
 use super::certificates::Certificates;
 use super::plan::{Destination, PortPlan, RoutePlan, Traffic};
+use super::refusal_log::RefusalLog;
 use super::routes::RouteTable;
 use crate::clients::usage::Clients;
 use crate::config::{EdgeConfig, UpstreamConfig};
@@ -32,6 +36,7 @@ pub(crate) struct PortRules {
     /// The service of a TCP port, which has no HTTP routes.
     pub(super) tcp: Option<PerWorker>,
     pub(super) routes: RouteTable<Arc<Route>>,
+    pub(super) refusals: RefusalLog,
     pub(super) trusted_proxies: Networks,
     pub(super) proxy_protocol_from: Networks,
     pub(super) client_connections_max: u32,
@@ -40,6 +45,9 @@ pub(crate) struct PortRules {
 
 /// An HTTP route.
 pub(crate) struct Route {
+    host: String,
+    /// Whether a request has taken it.
+    pub(super) is_used: AtomicBool,
     /// The beginning of the path, if it is removed.
     pub(super) stripped: Option<String>,
     /// The port to which plain HTTP is redirected; none if the route needs no TLS.
@@ -98,6 +106,8 @@ impl Parts<'_> {
 
     fn route(&self, plan: &RoutePlan, https_port: Option<u16>) -> Route {
         Route {
+            host: plan.host.to_string(),
+            is_used: AtomicBool::new(false),
             stripped: plan.strip.then(|| plan.path.clone()),
             https_port,
             to: match &plan.to {
@@ -126,6 +136,7 @@ impl PortRules {
             tls: None,
             tcp: None,
             routes: RouteTable::new([]),
+            refusals: RefusalLog::default(),
             trusted_proxies: Networks(config.trusted_proxies.clone()),
             proxy_protocol_from: Networks(config.proxy_protocol_from.clone()),
             client_connections_max: config.client_connections_max,
@@ -149,6 +160,16 @@ impl EdgePort {
 
     pub(crate) fn set_rules(&self, rules: Arc<PortRules>) {
         *self.rules.write() = rules;
+    }
+
+    /// Adds what this port has lately refused, in all workers.
+    pub(crate) fn report_refusals(&self, report: &mut EdgeRefusals) {
+        let rules = self.rules();
+        let routes = rules.routes.routes();
+        let routes: Vec<_> = routes
+            .map(|it| (it.host.clone(), it.is_used.load(Relaxed)))
+            .collect();
+        rules.refusals.report(&routes, report);
     }
 
     /// Closes unused HTTP connections to removed instances.

@@ -121,9 +121,9 @@ impl Report {
     }
 
     /// Keeps what the log says about a request from outside.
-    pub(crate) fn record_visit<B>(&mut self, request: &Request<B>) {
+    pub(crate) fn record_visit<B>(&mut self, request: &Request<B>, is_tls: bool) {
         if let Some((_, record)) = &mut self.log {
-            record.visit = Some(Box::new(Visit::of(request)));
+            record.visit = Some(Box::new(Visit::of(request, is_tls)));
         }
     }
 
@@ -134,6 +134,7 @@ impl Report {
         if let (Some((log, record)), Some(trace)) = (&mut self.log, &mut self.trace)
             && log.spans.is_some()
         {
+            record.is_grpc = is_grpc(headers);
             record.span = Span::begin(trace, headers);
         }
     }

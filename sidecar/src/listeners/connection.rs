@@ -171,17 +171,20 @@ pub(super) async fn serve(
 
     // The state outlasts the connection, and must not pass for an idle one.
     state.send(ShutdownSignal::Drop);
-    if let Some(limit) = result.as_ref().err().and_then(limit_of) {
-        client.worker.capacity.reached.record(limit);
-    }
-
-    // hyper rejects a malformed request head without calling `service`, so count and log it here.
-    if let Err(error) = &result
-        && error.is_parse()
-    {
-        Report::malformed(&client, target.only_upstream(), error);
+    if let Err(error) = &result {
+        record_error(error, &client, &target);
     }
     result.map_err(io::Error::other)
+}
+
+/// Counts and logs what hyper has refused by itself, without passing a request on.
+fn record_error(error: &hyper::Error, client: &Arc<Client>, target: &ListenerTarget) {
+    if let Some(limit) = limit_of(error) {
+        client.worker.capacity.reached.record(limit);
+    }
+    if error.is_parse() {
+        Report::malformed(client, target.only_upstream(), error);
+    }
 }
 
 /// Waits for the first bytes of a client. Returns `None` if the client closes the connection first,

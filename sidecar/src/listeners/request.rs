@@ -53,8 +53,8 @@ pub(super) fn start(
         }
     });
     report.begin_served(&client, &mut *request);
-    if client.outside.is_some() {
-        report.record_visit(&request);
+    if let Some(outside) = &client.outside {
+        report.record_visit(&request, outside.is_tls);
     }
     let edge_route = admitted.map(|admitted| {
         report.hold_client_slot(admitted.slot);

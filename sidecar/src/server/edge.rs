@@ -273,7 +273,9 @@ impl Edge {
             tracing::warn!(reason, "the edge has no routes yet");
         }
         if let Some(client) = &self.client {
-            client.report_edge(status.to_report());
+            let mut report = status.to_report();
+            report.refused = self.ports.refusals();
+            client.report_edge(report);
         }
         self.status.send_replace(status);
     }

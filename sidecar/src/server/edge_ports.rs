@@ -8,6 +8,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use callboard_proto::api::traffic::EdgeRefusals;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
@@ -262,6 +263,15 @@ impl EdgePorts {
         with_tls
             .flat_map(|port| port.plan.routes())
             .map(|route| &route.host)
+    }
+
+    /// What the ports have lately refused; none if nothing.
+    pub(super) fn refusals(&self) -> Option<EdgeRefusals> {
+        let mut refusals = EdgeRefusals::default();
+        for port in &self.open {
+            port.targets[0].report_refusals(&mut refusals);
+        }
+        (refusals != EdgeRefusals::default()).then_some(refusals)
     }
 
     /// Closes the inherited sockets that no port has taken.

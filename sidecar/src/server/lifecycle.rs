@@ -2,6 +2,8 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::process::ExitStatus;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +24,8 @@ pub struct Lifecycle {
     pub before_close: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// The sidecar cancels it when the registry first lists the application as fit for calls.
     pub in_service: CancellationToken,
+    /// Set it before `shutdown` resolves, if the reason is that the application has ended.
+    pub application_exit: Arc<OnceLock<ExitStatus>>,
 }
 
 impl Lifecycle {
@@ -35,6 +39,7 @@ impl Lifecycle {
             replacements,
             before_close: None,
             in_service: CancellationToken::new(),
+            application_exit: Arc::default(),
         }
     }
 }

@@ -10,6 +10,7 @@ mod control_client;
 mod edge;
 mod edge_ports;
 mod fixed_ports;
+mod life_report;
 pub(crate) mod lifecycle;
 mod mesh_identity;
 mod pod_name;

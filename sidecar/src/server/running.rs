@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::edge::Edge;
 use super::fixed_ports::OpenInbound;
+use super::life_report::LifeReport;
 use super::lifecycle::Lifecycle;
 use super::stop::Stop;
 use super::upstream_ports::Ports;
@@ -210,7 +211,7 @@ impl Running {
     ///
     /// `lifecycle` has two futures of the program that runs the sidecar: `shutdown` resolves when
     /// it is told to stop, and `before_close` ends the application.
-    pub(super) async fn stop(mut self, lifecycle: Lifecycle) {
+    pub(super) async fn stop(mut self, lifecycle: Lifecycle, life: &LifeReport) {
         // From here on, HTTP/1 responses ask their clients to close the connection.
         for worker in &self.workers {
             worker.draining.store(true, Relaxed);
@@ -267,6 +268,7 @@ impl Running {
         self.close_unused_task.abort();
         self.ejection_log_task.abort();
         self.event_streams.cancel();
+        life.end();
         self.directory.shutdown().await;
         self.admin_task.abort();
         tracing::info!("sidecar stopped");

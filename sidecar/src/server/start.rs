@@ -19,6 +19,7 @@ use super::addresses::Addresses;
 use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
+use super::life_report::LifeReport;
 use super::lifecycle::Lifecycle;
 use super::running::Running;
 use super::upstream_ports::Ports;
@@ -229,8 +230,10 @@ impl Server {
 
         // The directory holds the upstreams, and the clients of the control nodes.
         let directory = Arc::new(new_directory(&self.config, self.source.clone()));
+        let life = LifeReport::begin(&self.config, &lifecycle, &directory)?;
         let started = self.start(Arc::clone(&directory), &mut lifecycle).await;
         if !matches!(started, Ok(Some(_))) {
+            life.end();
             // Otherwise every failed start would leave the token of its login behind.
             directory.shutdown().await;
         }
@@ -241,7 +244,7 @@ impl Server {
 
         // A failure is followed by an orderly stop too, so that no request is lost.
         let outcome = running.supervise(&mut lifecycle).await;
-        running.stop(lifecycle).await;
+        running.stop(lifecycle, &life).await;
         outcome
     }
 
@@ -299,33 +302,20 @@ impl Server {
             None => ShutdownPhase::Serving,
         });
         let pool = WorkerPool::start(&config, &log, &phase)?;
+        let listeners = pool.listeners;
 
-        open_outbound(
-            &config,
-            &addresses,
-            &directory,
-            self.outbound,
-            &pool.listeners,
-        );
+        open_outbound(&config, &addresses, &directory, self.outbound, &listeners);
         let inbound = open_inbound(
             &config,
             &addresses,
             &directory,
             mesh.clone(),
             self.inbound,
-            &pool.listeners,
+            &listeners,
         )
         .await?;
-        let edge = Edge::start(
-            self.edge,
-            &config,
-            &directory,
-            &pool.listeners,
-            &pool.capacity,
-        )
-        .await?;
-        let mut upstream_ports =
-            Ports::new(Arc::clone(&directory), pool.listeners, config.timeouts);
+        let edge = Edge::start(self.edge, &config, &directory, &listeners, &pool.capacity).await?;
+        let mut upstream_ports = Ports::new(Arc::clone(&directory), listeners, config.timeouts);
         upstream_ports.start(&config.upstreams, self.upstreams)?;
 
         // Register only after the old process has given up its registration, which this one

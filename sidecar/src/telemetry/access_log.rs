@@ -185,10 +185,7 @@ impl AccessLog {
     /// Overwrites the oldest line of a follower that is too far behind.
     #[cold]
     fn send_to_followers(&self, record: Record, ending: &Ending<'_>) {
-        let line = Line {
-            shows_query: false,
-            ..Line::new(record, ending)
-        };
+        let line = Line::new(record, ending);
         // Fails only if the last follower has just left.
         let _ = self.followed.send(Arc::new(line));
     }
@@ -197,7 +194,12 @@ impl AccessLog {
     #[cold]
     fn send(&self, record: Record, ending: &Ending<'_>) {
         let Some(sender) = &self.sender else { return };
-        if sender.try_send(Line::new(record, ending)).is_err() {
+        // A query may have secrets, and the default log often goes to the journal.
+        let line = Line {
+            shows_query: self.requests == LoggedRequests::All,
+            ..Line::new(record, ending)
+        };
+        if sender.try_send(line).is_err() {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
     }
@@ -291,7 +293,7 @@ impl Line {
     fn new(record: Record, ending: &Ending<'_>) -> Line {
         Line {
             is_error: ending.is_error(),
-            shows_query: true,
+            shows_query: false,
             time: SystemTime::now(),
             took: record.begun.elapsed(),
             record,

@@ -37,6 +37,7 @@ pub(crate) struct Record {
     pub(crate) subject: Subject,
     /// Only at the edge.
     pub(crate) visit: Option<Box<Visit>>,
+    pub(crate) is_grpc: bool,
     pub(crate) trace: Option<Parent>,
     pub(crate) begun: Instant,
     /// Its place in a sampled trace.
@@ -46,13 +47,14 @@ pub(crate) struct Record {
 /// What a request from outside says about itself.
 #[derive(Clone)]
 pub(crate) struct Visit {
+    pub(crate) is_tls: bool,
     pub(crate) host: Option<HeaderValue>,
     pub(crate) user_agent: Option<HeaderValue>,
     pub(crate) referrer: Option<HeaderValue>,
 }
 
 impl Visit {
-    pub(crate) fn of<B>(request: &Request<B>) -> Visit {
+    pub(crate) fn of<B>(request: &Request<B>, is_tls: bool) -> Visit {
         let header = |name| request.headers().get(name).cloned();
         let authority = request.uri().authority();
         Visit {
@@ -61,6 +63,7 @@ impl Visit {
                 Some(host) => host.parse().ok(),
                 None => header(HOST),
             },
+            is_tls,
             user_agent: header(USER_AGENT),
             referrer: header(REFERER),
         }
@@ -75,6 +78,7 @@ impl Record {
             caller,
             subject,
             visit: None,
+            is_grpc: false,
             trace: None,
             begun: Instant::now(),
             span: None,

@@ -341,6 +341,12 @@ impl<'a> Family<'a> {
                 if has_several_targets {
                     labels.push(("target", &instance.service));
                 }
+
+                // Prometheus renames `instance` and `node`, because the scraped target has them too.
+                labels.push(("called_instance", &instance.id));
+                if !instance.node.is_empty() {
+                    labels.push(("called_node", &instance.node));
+                }
                 self.sample(&labels, value(instance))?;
             }
         }

@@ -62,9 +62,10 @@ impl Spans {
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
-        let message = Message::Span(to_otlp_json(span, record, ending));
-        if self.sender.try_send(message).is_err() {
-            self.shared.dropped.fetch_add(1, Relaxed);
+        for span in describe(span, record, ending) {
+            if self.sender.try_send(Message::Span(span)).is_err() {
+                self.shared.dropped.fetch_add(1, Relaxed);
+            }
         }
     }
 
@@ -164,16 +165,37 @@ async fn collect_batch(first: Message, receiver: &mut mpsc::Receiver<Message>) -
     }
 }
 
+/// Returns the spans of a finished request. An edge is the server of its visitor and, unless it
+/// refuses the request, the client of a service.
+fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Vec<Value> {
+    // On the inbound port the sidecar acts for the called application.
+    let is_server = record.visit.is_some() || ending.service.starts_with(INBOUND_PREFIX);
+    if record.visit.is_none() || ending.instance.is_none() {
+        return vec![to_otlp_json(span, record, ending, is_server)];
+    }
+
+    // The instance was told the id of the client span.
+    let server = Span {
+        id: fastrand::u64(1..),
+        ..span.clone()
+    };
+    let client = Span {
+        parent: Some(server.id),
+        ..span.clone()
+    };
+    vec![
+        to_otlp_json(&server, record, ending, true),
+        to_otlp_json(&client, record, ending, false),
+    ]
+}
+
 /// Encodes the span of a finished request as OTLP JSON. `span` has its ids, `record` has what was
 /// known when the request arrived, and `ending` has its result.
-fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
+fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>, is_server: bool) -> Value {
     // The record has only a monotonic start, so the wall time is counted back from the end.
     let end = SystemTime::now();
     let start = end.checked_sub(record.begun.elapsed()).unwrap_or(end);
 
-    // On the inbound port the sidecar acts for the called application, so its span is a server
-    // span. The service label of such a request begins with `INBOUND_PREFIX`.
-    let is_server = ending.service.starts_with(INBOUND_PREFIX);
     let kind = if is_server {
         SPAN_KIND_SERVER
     } else {
@@ -189,7 +211,7 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
         "traceId": format!("{:032x}", span.trace),
         "spanId": format!("{:016x}", span.id),
         "kind": kind,
-        "name": name(record, ending, is_server),
+        "name": name(record, is_server),
         "startTimeUnixNano": unix_nanos(start),
         "endTimeUnixNano": unix_nanos(end),
         "attributes": attributes(record, ending, is_server),
@@ -202,17 +224,16 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
 }
 
 /// Names a span by its gRPC method, a server's by its route, and any other by its HTTP method.
-fn name(record: &Record, ending: &Ending<'_>, is_server: bool) -> String {
+fn name(record: &Record, is_server: bool) -> String {
     match record.target().map(|target| target.path()) {
-        Some(path) if ending.grpc_status.is_some() => path.trim_start_matches('/').to_owned(),
+        Some(path) if record.is_grpc => path.trim_start_matches('/').to_owned(),
         Some(path) if is_server => CallRoute::new(record.method(), path).to_string(),
         _ => record.method().to_owned(),
     }
 }
 
 /// Returns the attributes of a request's span, named by OpenTelemetry's conventions for HTTP.
-/// `record` describes the request, and `ending` its result. `is_server` is true for a request to
-/// the inbound port; only client spans get `url.full`.
+/// `record` describes the request, and `ending` its result.
 fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Value> {
     // Without the query, which may contain secrets.
     let path = record.target().map_or("", |target| target.path());
@@ -228,8 +249,19 @@ fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Valu
     if let Some(status) = ending.grpc_status {
         attributes.push(number("rpc.grpc.status_code", status));
     }
+    if record.is_grpc
+        && let Some((service, method)) = path.trim_start_matches('/').split_once('/')
+    {
+        attributes.extend([
+            text("rpc.system", "grpc"),
+            text("rpc.service", service),
+            text("rpc.method", method),
+        ]);
+    }
 
-    if let Some((id, address)) = ending.instance {
+    // The instance is not the server of an edge's visitor.
+    let is_visit = is_server && record.visit.is_some();
+    if let Some((id, address)) = ending.instance.filter(|_| !is_visit) {
         let (host, port) = split_address(address);
         attributes.push(text("server.address", host));
         attributes.push(text("callboard.instance", id));
@@ -238,7 +270,14 @@ fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Valu
         }
     }
 
-    if !is_server {
+    if is_server {
+        let is_tls = record.caller.is_some() || record.visit.as_ref().is_some_and(|it| it.is_tls);
+        attributes.push(text("url.scheme", if is_tls { "https" } else { "http" }));
+        let route = CallRoute::new(record.method(), path).to_string();
+        if let Some((_method, route)) = route.split_once(' ').filter(|_| !record.is_grpc) {
+            attributes.push(text("http.route", route));
+        }
+    } else {
         // An address with a `/` is the path of a Unix socket, which cannot be the authority of a
         // URL. Use the service name then, and also if no instance was tried.
         let authority = match ending.instance {
@@ -293,15 +332,16 @@ fn unix_nanos(time: SystemTime) -> String {
 mod tests {
     use super::*;
     use crate::outcome::CallOutcome;
-    use crate::telemetry::record::Subject;
+    use crate::telemetry::record::{Subject, Visit};
 
     #[test]
     fn a_span_has_the_attributes_that_opentelemetry_requires() {
         let subject = Subject::Request {
             method: http::Method::GET,
-            target: "/a?key=secret".parse().ok(),
+            target: "/a/7?key=secret".parse().ok(),
         };
-        let record = Record::new([127, 0, 0, 1].into(), None, subject);
+        let mut record = Record::new([127, 0, 0, 1].into(), None, subject);
+        record.visit = Some(Box::new(Visit::of(&http::Request::new(()), true)));
         let ending = Ending {
             service: "web",
             instance: Some(("web-1", "[::1]:8080")),
@@ -313,20 +353,27 @@ mod tests {
             bytes_from_client: None,
             complete: true,
         };
-        let span = to_otlp_json(
-            &Span {
-                trace: 1,
-                id: 2,
-                parent: None,
-            },
-            &record,
-            &ending,
-        );
-        for (key, kind, value) in [
-            ("server.address", "stringValue", "::1"),
-            ("server.port", "intValue", "8080"),
-            ("url.full", "stringValue", "http://[::1]:8080/a"),
-            ("error.type", "stringValue", "502"),
+        let ids = Span {
+            trace: 1,
+            id: 2,
+            parent: None,
+        };
+        let [server, client] = &describe(&ids, &record, &ending)[..] else {
+            panic!("an edge has two spans");
+        };
+        assert_eq!([&server["kind"], &client["kind"]], [2, 3]);
+        assert_eq!(client["parentSpanId"], server["spanId"]);
+        record.is_grpc = true;
+        let grpc = &describe(&ids, &record, &ending)[1];
+
+        for (span, key, kind, value) in [
+            (client, "server.address", "stringValue", "::1"),
+            (client, "server.port", "intValue", "8080"),
+            (client, "url.full", "stringValue", "http://[::1]:8080/a/7"),
+            (client, "error.type", "stringValue", "502"),
+            (server, "http.route", "stringValue", "/a/*"),
+            (server, "url.scheme", "stringValue", "https"),
+            (grpc, "rpc.service", "stringValue", "a"),
         ] {
             let attribute = json!({"key": key, "value": {kind: value}});
             assert!(

@@ -362,7 +362,7 @@ async fn a_tcp_client_that_has_sent_nothing_gets_another_instance() {
     }
     assert!(
         caller
-            .metric("callboard_client_instance_failures_total{service=\"web\",instance=\"web-0\"}")
+            .metric("callboard_client_instance_failures_total{service=\"web\",instance=\"web-0\",called_instance=\"web-0\"}")
             .await
             >= 1
     );

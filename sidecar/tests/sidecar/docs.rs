@@ -101,8 +101,9 @@ async fn the_metrics_reference_is_up_to_date() {
         "# Metrics\n\nThe admin port serves these metrics at `/metrics`, in Prometheus' text \
          format. `service` is the name of the called\nservice, with tag and datacenter where the \
          shared port was asked for them.\n\n\
-         A metric of an instance has its id in `instance`, and its node in `node`. Where rules lead \
-         to several services or\ndatacenters, `target` tells them apart.\n\n\
+         A metric of an instance has its id in `called_instance`, and its node in `called_node`. \
+         `instance` and `node` have the same, but\nPrometheus renames those to `exported_…`. Where rules lead \
+         to several services or datacenters, `target` tells them apart.\n\n\
          A gRPC call counts in `class` by its status: `OK` as 2xx, an error of the server as 5xx, \
          and any other as 4xx.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
     );

@@ -176,8 +176,11 @@ async fn an_abandoned_request_is_dropped_at_once_and_unanswered() {
     until(async || instance.requests() == 4).await;
     stream.send_reset(h2::Reason::CANCEL);
     observed.expect(line).await;
-    let of_instance =
-        |name| format!("callboard_client_instance_{name}{{service=\"web\",instance=\"web-1\"}}");
+    let of_instance = |name| {
+        format!(
+            "callboard_client_instance_{name}{{service=\"web\",instance=\"web-1\",called_instance=\"web-1\"}}"
+        )
+    };
     let metric = async |name| observed.sidecar.metric(&of_instance(name)).await;
     assert_eq!(
         (metric("in_flight").await, metric("unanswered_total").await),
@@ -289,7 +292,7 @@ async fn a_raw_connection_is_logged_and_counted() {
         let line = json!({"method": "TCP", "outcome": outcome, "instance": "web-1", "bytes_out": 4, "bytes": bytes});
         observed.expect(line).await;
     }
-    let failures = "callboard_client_instance_failures_total{service=\"web\",instance=\"web-1\"}";
+    let failures = "callboard_client_instance_failures_total{service=\"web\",instance=\"web-1\",called_instance=\"web-1\"}";
     assert_eq!(observed.sidecar.metric(failures).await, 1);
     observed.end([1, 1, 1]).await;
 

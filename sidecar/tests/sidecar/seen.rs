@@ -168,7 +168,7 @@ async fn the_admin_port_shows_why_an_instance_is_not_called() {
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
     assert!(
         metrics
-            .contains("callboard_client_instance_ejected{service=\"gone\",instance=\"gone-1\"} 1"),
+            .contains("callboard_client_instance_ejected{service=\"gone\",instance=\"gone-1\",called_instance=\"gone-1\"} 1"),
         "{metrics}"
     );
     sidecar.end().await.unwrap();

@@ -221,8 +221,8 @@ async fn replicas_with_one_id_have_series_of_their_own() {
     assert_eq!(
         series().await,
         [
-            r#"{service="web",instance="web",node="n1"} 0"#,
-            r#"{service="web",instance="web",node="n2"} 0"#,
+            r#"{service="web",instance="web",node="n1",called_instance="web",called_node="n1"} 0"#,
+            r#"{service="web",instance="web",node="n2",called_instance="web",called_node="n2"} 0"#,
         ]
     );
 }

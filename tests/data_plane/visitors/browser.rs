@@ -56,7 +56,6 @@ fn the_cookie_holds_on_every_page() {
 
 #[test]
 #[ignore = "needs Chromium: cargo verify long edge"]
-#[expect(clippy::print_stdout, reason = "prints a figure")]
 fn long_an_upload_from_far_away() {
     let site = Site::start("", &["--port auto"]);
     let result = visit(&site, "upload");

@@ -66,7 +66,7 @@ fn long_a_crowd_is_served_in_level_memory() {
     let application = free_port();
     let site = Site::start(
         &format!("connections_max = {CONNECTIONS}"),
-        &[&format!("--port {application} --check-tcp")],
+        &[&format!("--port auto --inbound 127.0.0.1:{application}")],
     );
 
     let (failures, [_, second, third]) = send_crowd("edge", &site.edge, site.port);
@@ -90,8 +90,13 @@ fn long_h2spec_passes() {
 
     let result = text.lines().last().unwrap();
     println!("h2spec: {result}");
+    // The port also speaks HTTP/1.1, in which it responds with 400 before it closes the connection.
+    assert!(
+        text.contains("× 2: Sends invalid connection preface"),
+        "{text}"
+    );
     assert_eq!(
-        result, "145 tests, 145 passed, 0 skipped, 0 failed",
+        result, "145 tests, 144 passed, 0 skipped, 1 failed",
         "{text}"
     );
 }

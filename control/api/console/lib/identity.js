@@ -3,7 +3,7 @@
 
 import { get, send, token } from "./api.js";
 import { isTransient, self } from "./live.js";
-import { signal } from "./ui.js";
+import { signal, useEffect, useState } from "./ui.js";
 
 /** What the table of rights shows: the resource of a rule, and its name for readers. */
 export const RESOURCES = {
@@ -61,4 +61,21 @@ export function mayReadAll(resources) {
   if (self.value.acl === false) return true;
   const rights = identity.value?.rights;
   return rights && resources.every((resource) => rights[resource]?.read);
+}
+
+/** Whether to offer the changes of one name. @param {string} Resource @param {string} Segment */
+export function useMayWrite(Resource, Segment) {
+  const [isAllowed, setAllowed] = useState(false);
+  const { acl } = self.value;
+  useEffect(() => {
+    if (acl === false) return;
+    let isCurrent = true;
+    send("POST", "/v1/internal/acl/authorize", { body: [{ Resource, Segment, Access: "write" }] })
+      .then(async (response) => (await response.json())[0].Allow)
+      // If the server cannot tell now, the change itself will.
+      .catch(isTransient)
+      .then((allow) => isCurrent && setAllowed(allow));
+    return () => void (isCurrent = false);
+  }, [Resource, Segment, acl, token.value]);
+  return acl === false || isAllowed;
 }

@@ -1,6 +1,7 @@
 // @ts-check
 // The first page: the success rate, what needs attention, how much there is, and what changed last.
 
+import { url } from "../lib/api.js";
 import { count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { usePolled } from "../lib/poll.js";
@@ -9,7 +10,7 @@ import { html } from "../lib/ui.js";
 import { useExcused } from "../parts/excused.js";
 import { Heading, Show } from "../parts/page.js";
 import { StatusBadge, StatusCounts } from "../parts/status.js";
-import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
+import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic, YoungHistory } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 import { LastChanges } from "./last-changes.js";
 import { Releases } from "./releases.js";
@@ -18,23 +19,27 @@ import { Releases } from "./releases.js";
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Counts */
 /** @typedef {{ Nodes: Counts[], Services: Counts[], Checks: Counts[] }} Totals */
-/** @typedef {{ Severity: string, Kind: string, Subject: string, Text: string, Remedy: string, Service: string, Node: string }} Urgent */
+/** @typedef {{ Severity: string, Kind: string, Subject: string, Text: string, Headline?: string, Remedy: string, Service: string, Node: string, CausedBy?: string }} Urgent */
 
 export default function Overview() {
   const totals = useData("/v1/internal/ui/catalog-overview?stale", [["service"], ["node"]]);
   const judged = usePolled("/v1/status/problems");
   const { traffic, error } = useTraffic();
-  const isNew = totals.value?.Services.every((/** @type {Counts} */ { Name }) => Name === "consul") && !judged.value?.Problems.length;
+  const hasProblems = judged.value?.Problems.length > 0;
+  const isNew = totals.value?.Services.every((/** @type {Counts} */ { Name }) => Name === "consul") && !hasProblems;
   // The problems do not wait for the catalog, which they may explain.
   return html`<${Heading} title="Overview" />
     <div class="stack">
       <${Show} data=${totals} what="the catalog">${(/** @type {Totals} */ all) => all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}<//>
-      <${Releases} />
+      ${!hasProblems && html`<${Releases} />`}
       ${
         isNew
           ? html`<${FirstService} />`
-          : (totals.value || judged.value?.Problems.length > 0) &&
-            html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${LastChanges} /></div>`
+          : (totals.value || hasProblems) &&
+            html`<div class="overview-columns">
+              <div class="stack"><${Attention} judged=${judged} traffic=${traffic} />${hasProblems && html`<${Releases} />`}</div>
+              <${LastChanges} />
+            </div>`
       }
       <${Unmeasured} error=${error} />
     </div>`;
@@ -93,33 +98,42 @@ function Figures({ all: { Services, Nodes, Checks }, traffic }) {
 /** The most rows of what needs attention. */
 const URGENT_MAX = 50;
 
-/** @param {{ judged: import("../lib/live.js").Data, calls?: Problem[] }} props */
-function Attention({ judged, calls }) {
+/** @param {{ judged: import("../lib/live.js").Data, traffic?: Traffic }} props */
+function Attention({ judged, traffic }) {
+  /** @type {Urgent[]} */
+  const causes = judged.value?.Problems.filter((/** @type {Urgent} */ { CausedBy }) => !CausedBy) ?? [];
   return html`<section class="card">
     <h2>Needs attention</h2>
     <${Show} data=${judged} what="the problems">
-      ${(/** @type {{ Problems: Urgent[], Hidden: { What: string }[] }} */ { Problems, Hidden }) => html`
+      ${(/** @type {{ Hidden: { What: string }[] }} */ { Hidden }) => html`
         ${
-          Problems.length === 0
+          causes.length === 0
             ? html`<p class="calm"><${StatusBadge} status="passing">No problems${Hidden.length > 0 && " as far as visible"}<//></p>`
-            : html`<ul class="urgent">${Problems.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${calls} />`)}</ul>`
+            : html`<ul class="urgent">${causes.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${traffic?.Problems} />`)}</ul>`
         }
-        ${Problems.length > URGENT_MAX && html`<p class="note">${Problems.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}
+        ${causes.length > URGENT_MAX && html`<p class="note">${causes.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}
+        <${YoungHistory} traffic=${traffic} />
         ${Hidden.length > 0 && html`<p class="note">Not visible with this token: ${Hidden.map(({ What }) => What).join(", ")}</p>`}`}
     <//>
   </section>`;
 }
 
+/** The tab of a service at which the next step begins. @type {Record<string, string>} */
+const TABS = { calls: "/calls", check: "/checks", service_down: "/checks" };
+
 /** @param {{ urgent: Urgent, calls?: Problem[] }} props */
-function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Remedy, Service, Node }, calls }) {
-  const href = Service ? link`services/${Service}` : Node ? link`nodes/${Node}` : link`cluster`;
+function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Headline, Remedy, Service, Node }, calls }) {
+  // The catalog has no page of an edge or a worker.
+  const ofService = ["edge", "vanished"].includes(Kind) ? link`topology` + url`?service=${Service}` : link`services/${Service}`;
+  const href = Service ? ofService : Node ? link`nodes/${Node}` : link`cluster`;
   const details = Kind === "calls" ? calls?.find((problem) => problem.Service === Service) : undefined;
+  const tab = details?.PrecededBy?.EntryKind ? "/history" : (Service && TABS[Kind]) || "";
   return html`<li data-kind=${Kind}>
     <${StatusBadge} status=${Kind === "maintenance" ? Kind : Severity} />
     <div>
-      <a href=${href}>${Subject === `service ${Service}` ? Service : Subject}</a> <span>${details?.Text ?? Text}</span>
+      <a href=${href}>${Subject === `service ${Service}` ? Service : Subject}</a> <span>${Headline ?? Text}</span>
       ${details && html`<${Failures} problem=${details} max=${3} />`}
-      <p class="soft">Next step: ${Remedy}</p>
+      <p class="soft next">Next step: <a href=${href + tab}>${Remedy}</a></p>
     </div>
   </li>`;
 }

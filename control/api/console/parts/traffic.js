@@ -13,8 +13,8 @@ import { Table } from "./table.js";
 /** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, Waiting?: boolean, P50Ms: number | null, P99Ms: number | null, Ejected: number, Connections?: { Open: number, SentRate: number, ReceivedRate: number } }} Edge */
 /** @typedef {{ Route: string, Rate: number, ErrorShare: number, P50Ms: number | null, P99Ms: number | null }} Route */
 /** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, LatencyMs?: number | null, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
-/** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[] }} Problem */
-/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], Incomplete: boolean }} Traffic */
+/** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[], CausedBy?: string | null, Uncertain?: boolean, PrecededBy?: { Text: string, EntryKind: string | null } | null }} Problem */
+/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], YoungSeconds?: number, Incomplete: boolean }} Traffic */
 /** @typedef {{ Rate: number, ErrorShare: number, Waiting?: boolean }} Rates */
 
 /** The name of the callers that have no identity in the mesh and do not report. */
@@ -33,6 +33,18 @@ export function useTraffic(service) {
 /** Says why a page has no success rates. @param {{ error: Error | null }} props */
 export function Unmeasured({ error }) {
   return error && html`<p class="note"><${Icon} name="warning" /> The success rates cannot be read: ${error.message}</p>`;
+}
+
+/** Says that a new leader cannot compare yet. @param {{ traffic?: Traffic }} props */
+export function YoungHistory({ traffic }) {
+  if (traffic?.YoungSeconds === undefined) return null;
+  return html`<p class="note">The leader is new and knows only the last ${traffic.YoungSeconds} s of calls, so a change for the worse may be missed.</p>`;
+}
+
+/** What lies behind a problem. @param {{ problem: Problem }} props */
+export function Cause({ problem: { CausedBy, Uncertain, PrecededBy } }) {
+  if (!CausedBy) return PrecededBy && html`<p>It began after ${PrecededBy.Text}.</p>`;
+  return html`<p>The cause is ${Uncertain && "probably "}<a href=${link`services/${CausedBy}`}>${CausedBy}</a>, on which this service depends.</p>`;
 }
 
 /** How calls come to be reported. */

@@ -6,8 +6,8 @@ use std::time::{Instant, SystemTime};
 use callboard_cluster::acl::Access;
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_node::traffic::{
-    CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, is_critical, report,
-    validate,
+    CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, is_critical,
+    name_statuses, preceding_change, report, stays_up, validate,
 };
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
@@ -98,7 +98,8 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access()?;
     let now = Instant::now();
     let registry = call.api.cluster.registry();
-    let table = call.api.traffic.lock().at(now);
+    let term = call.api.cluster.leadership().borrow().term;
+    let table = call.api.traffic.lock().in_term(term).at(now);
     let selection = Selection {
         caller: call.params.filled("caller"),
         service: call.params.filled("service"),
@@ -108,7 +109,29 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
         is_out_of_use(&registry, node, id)
     });
 
-    let refused = call.api.traffic.lock().refused_reporters(now);
+    let now_s = callboard_cluster::acl::now().as_secs();
+    let traffic = call.api.traffic.lock();
+    let refused = traffic.refused_reporters(now);
+    report.young_seconds = traffic.young_seconds(now);
+    report.processes = traffic.processes(now);
+    report.crashes = traffic.crashes(|name, time| stays_up(&registry, name, time, now_s), now);
+    drop(traffic);
+
+    let is_shown = |name: &str| selection.has_service(name) && may_read(Resource::Service, name);
+    report.processes.retain(|it| is_shown(&it.service));
+    report.crashes.retain(|it| is_shown(&it.service));
+    for problem in report.problems.iter_mut().flatten() {
+        // The restart after a crash is no deployment.
+        if report
+            .crashes
+            .iter()
+            .all(|it| it.service != problem.service)
+        {
+            problem.preceded_by =
+                preceding_change(problem, &registry, &call.api.changes, &access, now_s);
+        }
+    }
+
     report.add_refused(refused, selection, may_read);
     report.add_unreported(&table, selection, applications(&registry, &access));
     Ok(call.filtered(&report, &access))
@@ -209,6 +232,7 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     validate(&summary).map_err(Failure::BadRequest)?;
     keep_permitted(call, &mut summary)?;
     name_nodes(call, &mut summary);
+    name_statuses(&mut summary);
 
     let term = call.api.cluster.leadership().borrow().term;
     let access = call.access()?;

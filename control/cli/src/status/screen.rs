@@ -5,6 +5,7 @@ use callboard_release::ReleaseState;
 
 use crate::datacenter;
 use crate::terminal::{Cell, Terminal, Tone};
+use crate::traffic_text::young_history;
 
 /// The maximum number of rows of a table, so that everything fits on a screen.
 const ROWS_MAX: usize = 12;
@@ -78,7 +79,7 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
 
 fn problem_rows(report: &Report) -> Vec<Vec<Cell>> {
     let mut rows = Vec::new();
-    for problem in &report.problems {
+    for problem in report.causes() {
         let (tone, word) = match problem.severity {
             Severity::Critical => (Tone::Bad, "critical"),
             Severity::Warning => (Tone::Warning, "warning"),
@@ -168,11 +169,10 @@ fn or_dash(text: &str) -> String {
 /// The first line: the datacenter, how healthy it is, and the node that was asked.
 fn headline(report: &Report, terminal: &Terminal) -> String {
     let critical = report
-        .problems
-        .iter()
+        .causes()
         .filter(|problem| problem.severity == Severity::Critical)
         .count();
-    let warnings = report.problems.len() - critical;
+    let warnings = report.causes().count() - critical;
     let warned = match warnings {
         0 => String::new(),
         1 => ", 1 warning".to_owned(),
@@ -267,7 +267,40 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         }
         rows.push(vec!["Calls".into(), seen("calls", text).into()]);
     }
+    if let Some(seconds) = report.calls.as_ref().and_then(|calls| calls.young_seconds) {
+        rows.push(vec!["History".into(), young_history(seconds).into()]);
+    }
+
+    for (title, is_edge) in [("Edges", true), ("Workers", false)] {
+        if let Some(text) = processes(report, is_edge) {
+            rows.push(vec![title.into(), text.into()]);
+        }
+    }
     terminal.table(0, &rows)
+}
+
+/// Lists the running edges or workers by service; none if there are none.
+fn processes(report: &Report, is_edge: bool) -> Option<String> {
+    let all = report.processes.iter();
+    let running: Vec<_> = all
+        .filter(|it| it.edge == is_edge && it.missing_seconds.is_none())
+        .collect();
+    let mut parts = Vec::new();
+    for of_service in running.chunk_by(|one, next| one.service == next.service) {
+        parts.push(match of_service {
+            [only] => format!("{} on {}", only.service, only.host),
+            several => format!("{} of {}", several.len(), several[0].service),
+        });
+    }
+
+    let refused = report
+        .calls
+        .as_ref()
+        .map_or(0, |calls| calls.refused_at_edges);
+    if is_edge && refused > 0 {
+        parts.push(format!("{refused} requests refused in the last minute"));
+    }
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 /// Lists counts with their words. The first is always shown, and the others unless they are 0.

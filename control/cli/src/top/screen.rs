@@ -1,13 +1,15 @@
 //! The metrics of `top` as text.
 
-use callboard_node::text::success_rate::{outcome, success_rate};
+use callboard_node::text::success_rate::{outcome, rejections, success_rate};
 use callboard_node::traffic::{
     ConnectionFigures, Figures, RouteFigures, TrafficReport, cause_words,
 };
 use clap::ValueEnum;
 
 use crate::terminal::{Cell, Terminal, Tone};
-use crate::traffic_text::{HOW_TO_REPORT, bytes, heading, latency, number, right, unreported};
+use crate::traffic_text::{
+    HOW_TO_REPORT, bytes, heading, latency, number, right, unreported, young_history,
+};
 
 /// From this share of failed calls on, the success rate is red.
 const ERRORS_BAD: f64 = 0.05;
@@ -110,8 +112,10 @@ fn totals(report: &TrafficReport) -> String {
         1 => ", 1 open connection".to_owned(),
         open => format!(", {open} open connections"),
     };
+    let rejected =
+        rejections(report.rejected_share()).map_or_else(String::new, |text| format!(", {text}"));
     format!(
-        "{}{} calls/s, {} errors/s{connections}",
+        "{}{} calls/s, {} errors/s{rejected}{connections}",
         outcome.unwrap_or_default(),
         number(rate),
         number(rate * error_share)
@@ -144,6 +148,9 @@ fn notes(reading: &Reading) -> Vec<(Tone, String)> {
         ));
     }
 
+    if let Some(seconds) = report.young_seconds {
+        notes.push((Tone::Faint, format!("Note: {}.", young_history(seconds))));
+    }
     for (applies, note) in [
         (
             reading.filtered,
@@ -166,7 +173,14 @@ fn notes(reading: &Reading) -> Vec<(Tone, String)> {
 }
 
 fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
-    let problems = report.problems.as_deref().unwrap_or_default();
+    // A consequence is left out if its cause is listed.
+    let all = report.problems.as_deref().unwrap_or_default();
+    let is_told = |root: &String| all.iter().any(|it| it.service == *root);
+    let problems: Vec<_> = all
+        .iter()
+        .filter(|it| !it.caused_by.as_ref().is_some_and(is_told))
+        .collect();
+
     let mut out = String::new();
     for problem in problems.iter().take(PROBLEMS_MAX) {
         let text = terminal.wrap(2, &format!("{}: {}", problem.service, problem.sentence()));
@@ -218,6 +232,7 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         rows[0].extend(heading(&["   OPEN", " SENT/S", " RCVD/S"]));
     }
 
+    let rejected: Vec<_> = sorted.iter().map(|row| row.rejected_share).collect();
     for row in sorted {
         let mut cells = vec![
             row.caller.as_str().into(),
@@ -241,6 +256,7 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         }
         rows.push(cells);
     }
+    add_rejections(&mut rows, &rejected);
 
     // The first column, the caller, is dropped unless there is a row for each caller.
     rows.into_iter()
@@ -272,6 +288,7 @@ fn routes(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         "    P50",
         "    P99",
     ])];
+    let rejected: Vec<_> = sorted.iter().map(|row| row.rejected_share).collect();
     for row in sorted {
         let route = match row.route.as_str() {
             "" => Cell::new(Tone::Faint, "(other routes)"),
@@ -286,7 +303,19 @@ fn routes(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
             latency(row.p99_ms),
         ]);
     }
+    add_rejections(&mut rows, &rejected);
     rows
+}
+
+/// Adds a column with the share of status 4xx in each row, if any has some.
+fn add_rejections(rows: &mut [Vec<Cell>], shares: &[f64]) {
+    if shares.iter().all(|share| *share == 0.0) {
+        return;
+    }
+    rows[0].extend(heading(&["    4XX"]));
+    for (row, share) in rows[1..].iter_mut().zip(shares) {
+        row.push(right(Tone::Plain, &format!("{}%", number(100.0 * share))));
+    }
 }
 
 /// Builds the table of the called instances: the ejected ones first, then those with the highest

@@ -8,7 +8,7 @@ use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::{Calls, Report};
 use crate::api_shared::target::Target;
-use crate::traffic::{CallProblem, Figures, TrafficReport};
+use crate::traffic::{CallProblem, Figures, Symptom, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
@@ -69,6 +69,9 @@ pub(super) fn judge(report: &mut Report, result: &ReadResult<TrafficReport>) {
     report.calls = Some(Calls {
         rate,
         error_share,
+        rejected_share: traffic.rejected_share(),
+        refused_at_edges: refused_at_edges(traffic),
+        young_seconds: traffic.young_seconds,
         open_connections: traffic.open_connections(),
         unreported: traffic.unreported.clone(),
         waiting: waiting.map(|row| row.service.clone()).collect(),
@@ -103,8 +106,19 @@ pub(super) fn judge(report: &mut Report, result: &ReadResult<TrafficReport>) {
                 problem.sentence(),
                 remedy(problem, traffic),
             )
-            .of_service(&problem.service);
+            .of_service(&problem.service)
+            .headline = Some(problem.text.clone() + &problem.relation() + &problem.prelude());
     }
+}
+
+fn refused_at_edges(traffic: &TrafficReport) -> u64 {
+    let refusals = traffic
+        .edge_proxies
+        .iter()
+        .filter_map(|edge| edge.state.refused.as_ref());
+    refusals
+        .flat_map(|it| [it.no_route, it.over_limit, it.malformed])
+        .fold(0, u64::saturating_add)
 }
 
 /// The caller at which most calls to a service fail.
@@ -117,14 +131,24 @@ fn worst_caller<'a>(traffic: &'a TrafficReport, service: &str) -> &'a str {
         .map_or("CALLER", |edge| &edge.caller)
 }
 
-/// Tells an operator what to do about the failing calls to a service. The first advice follows from
-/// the most frequent cause if that has a known remedy, or else from where the calls fail.
+/// Tells an operator what to do about the failing calls to a service. The step follows from a
+/// change just before, from a cause with a known remedy, or else from where the calls fail.
 fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
     let service = &problem.service;
     let caller = worst_caller(traffic, service);
     let cause = problem.causes.first().map_or("", |row| &row.cause);
 
-    let first = match problem.instances.first() {
+    if let Some(change) = &problem.preceded_by {
+        return match &change.entry_kind {
+            Some(kind) => format!(
+                "callboard config history -kind {kind} -name {service} shows the change; config rollback undoes it"
+            ),
+            None => format!("if {service} was deployed, go back to its earlier version"),
+        };
+    }
+
+    let stands_out = !problem.alike && (problem.has_healthy_instance || problem.symptom.is_none());
+    match problem.instances.first() {
         _ if cause == FailureCount::DENIED => format!(
             "if {caller} may call it: callboard intention create -allow {caller} {service}; \
              callboard intention match {service} lists who may"
@@ -134,8 +158,8 @@ fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
              permissive"
         ),
         _ if cause == FailureCount::CERTIFICATE_TIME => {
-            "synchronize the clocks of callers and instances; if they agree, the log of the sidecar \
-             or SDK says why its certificate was not renewed"
+            "synchronize the clocks of callers and instances; if they agree, the log of the \
+             sidecar or SDK says why its certificate was not renewed"
                 .to_owned()
         }
         _ if cause.starts_with(FailureCount::TOKEN_LACKS) => format!(
@@ -145,19 +169,19 @@ fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
         _ if cause == FailureCount::RATE_LIMITED => {
             format!("raise the rate limit of {service}, or slow its callers")
         }
-        _ if problem.alike => {
-            "look at what the instances share: a dependency, a release, their load".to_owned()
+        _ if cause == FailureCount::NO_INSTANCE => {
+            format!("callboard resolve {service} -explain says why no instance can be called")
         }
-        Some(worst) => format!(
+        Some(worst) if stands_out => format!(
             "look at the log of {} on {}, and restart or drain it",
             worst.id, worst.node
         ),
-        None => {
-            format!("callboard resolve {service} -explain says whether an instance can be called")
+        _ if problem.symptom == Some(Symptom::Hanging) => {
+            format!("look at what blocks {service}: its log, its locks, its load")
         }
-    };
-
-    format!(
-        "{first}; callboard top {service} shows callers, routes and instances; callboard calls {service} lists requests"
-    )
+        _ if problem.symptom == Some(Symptom::Rejected) => format!(
+            "compare what its callers send, such as keys and paths, with what {service} expects"
+        ),
+        _ => format!("callboard calls {service} lists its failed and its slowest requests"),
+    }
 }

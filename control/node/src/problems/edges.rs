@@ -42,6 +42,32 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
             }
         }
 
+        if let Some(refused) = edge
+            .state
+            .refused
+            .as_ref()
+            .filter(|it| !it.wanted_host.is_empty())
+        {
+            let wanted = &refused.wanted_host;
+            let (severity, routes) = match refused.similar_host.as_str() {
+                "" => (
+                    Severity::Warning,
+                    "no route has had a request yet".to_owned(),
+                ),
+                similar => (
+                    Severity::Critical,
+                    format!("the route for {similar} has had no request"),
+                ),
+            };
+            let text = format!(
+                "visitors of {wanted} get status 404, because no route has that host; {routes}"
+            );
+            let remedy = "correct the host in the edge's --route, or in its ingress-gateway entry";
+            report
+                .add((severity, Kind::Edge), name.as_str(), text, remedy)
+                .of_service(&edge.caller);
+        }
+
         for fault in &edge.state.faults {
             let kind = (Severity::Warning, Kind::Edge);
             let problem = report.add(kind, name.as_str(), fault.as_str(), CORRECT);

@@ -11,7 +11,9 @@ use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server, Voters};
-use super::{bridge, calls, clocks, datacenters, edges, releases, services, upkeep};
+use super::{
+    bridge, calls, clocks, datacenters, edges, processes, releases, services, story, upkeep,
+};
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
 /// the order of their severity.
@@ -47,8 +49,15 @@ pub fn judge(facts: &Facts) -> Report {
         releases::judge(&mut report, result);
     }
 
+    if let Some(traffic) = facts.traffic.as_ref().and_then(ReadResult::value) {
+        processes::judge(&mut report, traffic);
+        story::join(&mut report.problems, traffic);
+    }
+
     // The sort is stable, so problems of one severity stay in the order above.
-    report.problems.sort_by_key(|problem| problem.severity);
+    report
+        .problems
+        .sort_by_key(|problem| (problem.severity, !problem.caused_by.is_empty()));
     report
 }
 

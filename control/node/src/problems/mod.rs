@@ -19,10 +19,12 @@ mod instance_state;
 mod judge;
 mod metrics;
 mod problem;
+mod processes;
 mod read_result;
 mod releases;
 mod report;
 mod services;
+mod story;
 mod upkeep;
 
 pub use cache::ProblemCache;

@@ -64,11 +64,15 @@ pub enum Kind {
     Clock,
     /// No instance of a service can be called.
     ServiceDown,
+    /// The application of a service crashes again and again.
+    CrashLoop,
+    /// An edge or a worker has vanished without a regular stop.
+    Vanished,
     /// Calls to a service fail, or callers avoid an instance.
     Calls,
     /// The summaries of a service are refused, so its calls are not seen.
     Unreported,
-    /// An edge cannot use a file or its config entry.
+    /// An edge cannot use a file or its config entry, or turns visitors away.
     Edge,
     /// An xDS client has rejected its configuration.
     XdsRejected,
@@ -86,7 +90,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 24] = [
+    pub const ALL: [Kind; 26] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::NodeDown,
@@ -102,6 +106,8 @@ impl Kind {
         Kind::Certificate,
         Kind::Clock,
         Kind::ServiceDown,
+        Kind::CrashLoop,
+        Kind::Vanished,
         Kind::Calls,
         Kind::Unreported,
         Kind::Edge,
@@ -121,7 +127,12 @@ impl Kind {
             | Kind::OpenPort
             | Kind::Maintenance
             | Kind::UnprovenVersion => Area::Services,
-            Kind::Calls | Kind::Unreported | Kind::Edge | Kind::XdsRejected => Area::Calls,
+            Kind::Calls
+            | Kind::CrashLoop
+            | Kind::Vanished
+            | Kind::Unreported
+            | Kind::Edge
+            | Kind::XdsRejected => Area::Calls,
             _ => Area::Cluster,
         }
     }
@@ -141,12 +152,17 @@ pub struct Problem {
     pub subject: String,
     /// The cause.
     pub text: String,
+    /// The same without the instances and causes that `/v1/traffic` lists; missing if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headline: Option<String>,
     /// What to do.
     pub remedy: String,
     /// The affected service; empty if there is none.
     pub service: String,
     /// The affected node; empty if there is none.
     pub node: String,
+    /// The service whose first problem also tells this one; empty if it stands for itself.
+    pub caused_by: String,
 }
 
 impl Problem {

@@ -8,7 +8,8 @@ use serde::Serialize;
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
 use crate::datacenters::report::DatacenterReport;
-use crate::text::success_rate::outcome;
+use crate::text::success_rate::{outcome, rejections};
+use crate::traffic::WatchedProcess;
 
 /// The health of the cluster.
 #[derive(Debug, Default, Serialize)]
@@ -34,7 +35,10 @@ pub struct Report {
     /// Those that steer calls; empty in a secondary datacenter.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<ReleaseLine>,
-    /// The problems, critical ones first.
+    /// The edges and workers that run, or are missed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub processes: Vec<WatchedProcess>,
+    /// The problems, critical ones first, and among them the causes.
     pub problems: Vec<Problem>,
     /// The parts of the report that the token may not read.
     pub hidden: Vec<Hidden>,
@@ -121,6 +125,13 @@ pub struct Calls {
     pub rate: f64,
     /// The share of calls that failed or were unanswered.
     pub error_share: f64,
+    /// The share of calls with a status of 4xx.
+    pub rejected_share: f64,
+    /// The requests that edges have refused themselves in about the last minute.
+    pub refused_at_edges: u64,
+    /// The age of the history, while it is young after an election.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub young_seconds: Option<u64>,
     /// The raw connections that are open.
     pub open_connections: u64,
     /// The registered services to which no calls are reported.
@@ -141,6 +152,7 @@ impl Calls {
             let digits = usize::from(self.rate < 100.0);
             parts.push(format!("{outcome}, {:.digits$} calls/s", self.rate));
         }
+        parts.extend(rejections(self.rejected_share));
         match self.open_connections {
             0 => {}
             1 => parts.push("1 open connection".to_owned()),
@@ -168,6 +180,11 @@ impl Report {
             .any(|problem| problem.severity == Severity::Critical)
     }
 
+    /// The problems without those that another one tells.
+    pub fn causes(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|it| it.caused_by.is_empty())
+    }
+
     /// Adds a problem with its remedy.
     pub(super) fn add(
         &mut self,
@@ -183,9 +200,11 @@ impl Report {
             area: kind.area(),
             subject: subject.into(),
             text: text.into(),
+            headline: None,
             remedy: remedy.into(),
             service: String::new(),
             node: String::new(),
+            caused_by: String::new(),
         });
         &mut self.problems[position]
     }

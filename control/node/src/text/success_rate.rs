@@ -14,6 +14,11 @@ pub fn success_rate(rate: f64, error_share: f64) -> Option<String> {
     }
 }
 
+/// Says how many calls get a status of 4xx, which counts as a success; none if hardly any do.
+pub fn rejections(share: f64) -> Option<String> {
+    (share >= 0.01).then(|| format!("{:.0}% with status 4xx", (100.0 * share + 1e-6).floor()))
+}
+
 /// Says how calls end, such as `99.5% success`; none without calls.
 pub fn outcome(rate: f64, error_share: f64, is_waiting: bool) -> Option<String> {
     if is_waiting {

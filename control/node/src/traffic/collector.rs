@@ -7,12 +7,17 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
 
+use super::arrival::{count_at_end, rows_mut};
 use super::ledger::Ledger;
+use super::processes::{Processes, ServiceCrashes, WatchedProcess};
 use super::refusals::{Refusals, RefusedReporter};
 use super::rows::OUTSIDE;
 use super::samples::{Samples, ServiceSamples};
 use super::table::TrafficTable;
 use super::timeline::{Timelines, Window};
+
+/// How long a history needs to show a quiet problem.
+const YOUNG_FOR: Duration = Duration::from_secs(120);
 
 /// The traffic of a datacenter, as its leader knows it.
 #[derive(Debug, Default)]
@@ -22,11 +27,19 @@ pub struct Traffic {
     timelines: Timelines,
     samples: Samples,
     refusals: Refusals,
+    processes: Processes,
+    term: u64,
 }
 
 impl Traffic {
-    /// Starts the timelines again if this is a new term of the leader.
+    /// Starts again if this is a new term of the leader. The time under another leader would look
+    /// like one without calls, in which all processes have vanished.
     pub fn in_term(&mut self, term: u64) -> &mut Self {
+        if term > self.term {
+            self.term = term;
+            self.table = TrafficTable::default();
+            self.processes = Processes::default();
+        }
         self.timelines.in_term(term);
         self
     }
@@ -43,6 +56,7 @@ impl Traffic {
         self.refusals.accepted(&summary, now);
 
         let interval = self.interval();
+        self.processes.note(&summary, interval, now);
         let has_room = self.ledger.enter(&mut summary, &may_read, interval, now);
         if !has_room {
             self.table.note_full(now);
@@ -64,6 +78,29 @@ impl Traffic {
     #[must_use]
     pub fn refused_reporters(&self, now: Instant) -> Vec<RefusedReporter> {
         self.refusals.list(now)
+    }
+
+    /// The edges and workers that run, or are missed.
+    #[must_use]
+    pub fn processes(&self, now: Instant) -> Vec<WatchedProcess> {
+        self.processes.watched(now)
+    }
+
+    /// The services whose applications have lately crashed. `stays_up` says whether a service has a
+    /// usable instance that is at least so old.
+    pub fn crashes(
+        &self,
+        stays_up: impl Fn(&str, Duration) -> bool,
+        now: Instant,
+    ) -> Vec<ServiceCrashes> {
+        self.processes.crashes(stays_up, now)
+    }
+
+    /// The age of the history in seconds, while it is young because there has been an election.
+    #[must_use]
+    pub fn young_seconds(&self, now: Instant) -> Option<u64> {
+        let age = self.table.history.age(now)?;
+        (self.term > 1 && age < YOUNG_FOR).then_some(age.as_secs())
     }
 
     /// The time between two summaries that processes are asked to keep.
@@ -100,11 +137,16 @@ impl Traffic {
             self.record(&mut settled.summary, settled.arrived);
             self.table.put_served(settled.summary, settled.due);
         }
+        self.processes.sweep(self.interval(), now);
         self.ledger.sweep(self.interval(), now);
     }
 
     /// Adds a summary to the timelines, and moves its sampled calls out of it into `samples`.
     fn record(&mut self, summary: &mut TrafficSummary, arrived: Instant) {
+        for calls in rows_mut(summary) {
+            count_at_end(calls);
+        }
+
         let interval = self.interval();
         let complete_after = interval + self.ledger.delay(interval);
         self.timelines.add(summary, complete_after, arrived);

@@ -449,6 +449,8 @@ fn keep_only(calls: &mut ServiceCalls, served: Credit, left: Credit) {
     let of_failed = |count: &mut u64| *count = scaled(*count, left.failed, served.failed);
 
     calls.calls = left.calls;
+    // The claims are on the calls that have begun.
+    calls.ended.take_if(|_| left.calls < served.calls);
     // The errors take the rest, so that rounding does not change the number of failures.
     of_failed(&mut calls.unanswered);
     calls.errors = left.failed.saturating_sub(calls.unanswered);
@@ -467,7 +469,17 @@ fn keep_only(calls: &mut ServiceCalls, served: Credit, left: Credit) {
     calls.failures.retain(|row| row.calls > 0);
 
     for route in &mut calls.routes {
-        of_calls(&mut route.calls);
+        for count in [
+            &mut route.calls,
+            &mut route.forbidden,
+            &mut route.not_found,
+            &mut route.invalid,
+        ] {
+            of_calls(count);
+        }
+        for (_, count) in &mut route.latencies {
+            *count = scaled((*count).into(), left.calls, served.calls) as u32;
+        }
         of_failed(&mut route.errors);
         of_failed(&mut route.unanswered);
         for count in &mut route.durations {

@@ -1,6 +1,6 @@
-//! Decides whether the calls to a service need attention, and at which instances. Pure.
+//! A problem with the calls to a service in words, with the instances at which it shows. Pure.
 //!
-//! `top`, `status`, `doctor` and the console all show this decision and its wording.
+//! `top`, `status`, `doctor` and the console all show this wording.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -10,43 +10,26 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
+use super::episode::Sample;
+use super::symptom::Symptom;
 
-/// The failures that cause a warning about a service.
-const WARNING: Threshold = Threshold {
-    failed: 3,
-    share: 0.01,
-};
-/// The failures that make the problem critical.
-const CRITICAL: Threshold = Threshold {
-    failed: 5,
-    share: 0.05,
-};
-/// The failures at which an instance is named although it is not ejected.
-const INSTANCE: Threshold = Threshold {
-    failed: 3,
-    share: 0.05,
-};
+/// The share of failures at which an instance is named although it is not ejected...
+const INSTANCE_SHARE: f32 = 0.25;
+/// ...if chance cannot explain them at this share.
+const INSTANCE_NOISE: f32 = 0.005;
 /// The maximum number of instances in a problem.
 const INSTANCES_MAX: usize = 10;
 /// The maximum number of names in a sentence.
 const NAMES_MAX: usize = 3;
 
-/// A minimum number and share of failed calls. Both must be reached.
-#[derive(Clone, Copy)]
-struct Threshold {
-    failed: u64,
-    share: f64,
-}
-
 /// A service whose calls fail, or that has a failing or ejected instance.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "TrafficProblem")]
 pub struct CallProblem {
     /// The called service.
     pub service: String,
-    /// Whether at least 5 calls and 5 % of the calls failed, other than by a connection that was
-    /// then opened to another instance; otherwise it is a warning.
+    /// Whether callers suffer; otherwise it is a warning.
     pub critical: bool,
     /// A readable description of the problem.
     pub(crate) text: String,
@@ -60,8 +43,42 @@ pub struct CallProblem {
     #[serde(default)]
     pub causes: Vec<FailureCount>,
     /// Whether an instance has served all its calls.
+    #[serde(default)]
+    pub has_healthy_instance: bool,
+    /// How calls suffer; null if only an instance stands out.
+    pub symptom: Option<Symptom>,
+    /// The time since they do, as far as the history reaches.
+    pub age_seconds: Option<u64>,
+    /// The deepest service behind this one that explains the problem; null if there is none.
+    pub caused_by: Option<String>,
+    /// The services whose problems this one explains, the nearest first.
+    #[serde(default)]
+    pub affects: Vec<String>,
+    /// Whether the evidence for `CausedBy` or `Affects` is weak.
+    #[serde(default)]
+    pub uncertain: bool,
+    /// What happened to the service just before.
+    pub preceded_by: Option<PrecedingChange>,
+    /// The time since the first known call to the service.
     #[serde(skip)]
-    has_healthy_instance: bool,
+    pub(super) called_for_s: u64,
+}
+
+/// A deployment, or a change of a config entry.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct PrecedingChange {
+    /// Such as `the deployment of version 2`.
+    pub text: String,
+    /// The kind of the config entry; null for a deployment.
+    pub entry_kind: Option<String>,
+}
+
+/// How a service as a whole suffers.
+pub(super) struct Trouble {
+    pub(super) symptom: Symptom,
+    pub(super) is_critical: bool,
+    pub(super) text: String,
 }
 
 /// An instance that fails or is ejected.
@@ -87,20 +104,37 @@ pub(super) struct InstanceCalls<'a> {
 }
 
 impl CallProblem {
-    /// Adds the causes. An attempt that gets no connection is repeated at another instance, so no
-    /// caller suffers from it while one is healthy.
-    pub(super) fn with_causes(self, causes: Vec<FailureCount>) -> Self {
-        let is_unsent = |row: &FailureCount| row.cause == FailureCount::NO_CONNECTION;
-        let is_retried = !causes.is_empty() && causes.iter().all(is_unsent);
-        Self {
-            critical: self.critical && !(is_retried && self.has_healthy_instance),
-            causes,
-            ..self
+    /// The problem with its consequences, its worst instances and its main causes as one sentence.
+    pub fn sentence(&self) -> String {
+        self.with_causes() + &self.prelude()
+    }
+
+    /// How it is related to other services, to follow a description. Empty if it is not.
+    pub fn relation(&self) -> String {
+        let affected = self.affects.iter().map(String::as_str);
+        let verb = if self.affects.len() == 1 {
+            "suffers"
+        } else {
+            "suffer"
+        };
+        match (&self.caused_by, self.uncertain) {
+            (Some(root), false) => format!(", because of {root}"),
+            (Some(root), true) => format!(", probably because of {root}"),
+            (None, _) if self.affects.is_empty() => String::new(),
+            (None, false) => format!(", so {} {verb}", listed(affected)),
+            (None, true) => format!(", which is probably why {} {verb}", listed(affected)),
         }
     }
 
-    /// The problem, its worst instances and its main causes as one sentence.
-    pub fn sentence(&self) -> String {
+    /// What came just before it, to end a description. Empty if nothing did.
+    pub fn prelude(&self) -> String {
+        let change = self.preceded_by.as_ref();
+        change.map_or_else(String::new, |change| {
+            format!("; it began after {}", change.text)
+        })
+    }
+
+    fn with_causes(&self) -> String {
         let causes = self
             .causes
             .iter()
@@ -128,34 +162,32 @@ impl CallProblem {
                 .collect()
         };
 
+        let text = format!("{}{}", self.text, self.relation());
         if parts.is_empty() {
-            return self.text.clone();
+            return text;
         }
 
         parts.extend((more > 0).then(|| format!("and {more} more")));
         if self.alike {
-            format!("{}: {}", self.text, parts.join(", "))
+            format!("{}: {}{}", self.text, parts.join(", "), self.relation())
         } else {
-            format!("{}; {}", self.text, parts.join("; "))
+            format!("{text}; {}", parts.join("; "))
         }
     }
 }
 
-/// Whether so many calls failed that [`judge`] can find a problem without an ejection.
-pub(super) fn has_failures(calls: Counts) -> bool {
-    calls.failed >= WARNING.failed.min(INSTANCE.failed)
-}
-
-/// Describes the problem with the calls to a service, if too many fail or an instance stands out by
-/// its failures or ejections. Instances on nodes that are not readable count, but are not named.
-pub(super) fn judge(
+/// Describes the problem of a service that suffers, or has an instance that stands out by its
+/// failures or ejections. Instances on nodes that are not readable count, but are not named.
+pub(super) fn describe_problem(
     service: &str,
-    calls: Counts,
+    trouble: Option<Trouble>,
     instances: &[InstanceCalls<'_>],
     may_read_node: impl Fn(&str) -> bool,
 ) -> Option<CallProblem> {
     // Failures that are spread *alike* over the instances point to something that they share.
-    let is_failing = reaches(calls, WARNING);
+    let is_failing = trouble
+        .as_ref()
+        .is_some_and(|it| it.symptom == Symptom::Failing);
     let called: Vec<Counts> = instances
         .iter()
         .map(|at| at.counts)
@@ -165,8 +197,7 @@ pub(super) fn judge(
 
     // If the failures of the service belong to no particular instance, each one with a failure is
     // named. Otherwise only those that stand out are.
-    let stands_out =
-        |at: &InstanceCalls<'_>| !at.ejections.is_empty() || reaches(at.counts, INSTANCE);
+    let stands_out = |at: &InstanceCalls<'_>| !at.ejections.is_empty() || fails_often(at.counts);
     let any_failure_counts = alike || (is_failing && !instances.iter().any(stands_out));
     let mut failing: Vec<_> = instances
         .iter()
@@ -175,16 +206,12 @@ pub(super) fn judge(
     // The list is cut below, so the worst come first: ejected ones, then by their failures.
     failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
 
-    let text = if alike {
-        format!(
-            "{}, at all {} called instances alike",
-            failures(calls),
-            called.len()
-        )
-    } else if is_failing {
-        failures(calls)
-    } else {
-        count_of_failing(&failing)?
+    let text = match &trouble {
+        Some(Trouble { text, .. }) if alike => {
+            format!("{text}, at all {} called instances alike", called.len())
+        }
+        Some(Trouble { text, .. }) => text.clone(),
+        None => count_of_failing(&failing)?,
     };
 
     let named = failing
@@ -194,13 +221,14 @@ pub(super) fn judge(
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
     Some(CallProblem {
         service: service.to_owned(),
-        critical: reaches(calls, CRITICAL),
+        critical: trouble.as_ref().is_some_and(|it| it.is_critical),
+        symptom: trouble.map(|it| it.symptom),
         text,
         alike,
         omitted: failing.len() - instances.len(),
         instances,
-        causes: Vec::new(),
         has_healthy_instance: called.iter().any(|counts| counts.failed == 0),
+        ..CallProblem::default()
     })
 }
 
@@ -227,8 +255,12 @@ pub fn cause_words(cause: EjectionCause) -> &'static str {
     }
 }
 
-fn reaches(counts: Counts, threshold: Threshold) -> bool {
-    counts.failed >= threshold.failed && counts.failed_share() >= threshold.share
+fn fails_often(instance: Counts) -> bool {
+    let sample = Sample {
+        bad: instance.failed as f32,
+        all: instance.calls() as f32,
+    };
+    sample.share() >= INSTANCE_SHARE && sample.is_beyond(INSTANCE_NOISE)
 }
 
 /// Whether most instances had a failure, and each had between half and twice the failures that its
@@ -247,11 +279,12 @@ fn fail_alike(called: &[Counts]) -> bool {
     called.len() > 1 && with_failure * 2 > called.len() && called.iter().all(has_its_part)
 }
 
-fn failures(calls: Counts) -> String {
+/// `which` narrows the calls, as in ` on GET /`.
+pub(super) fn failures(calls: Counts, which: &str) -> String {
     // Rounded down, so that 100% means all.
     let percent = u128::from(calls.failed) * 100 / u128::from(calls.calls().max(1));
     format!(
-        "{percent}% of calls fail ({} of {}{})",
+        "{percent}% of calls{which} fail ({} of {}{})",
         calls.failed,
         calls.calls(),
         unanswered(calls)
@@ -292,8 +325,8 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
             .collect();
         parts.push(format!(
             "ejected by {} ({})",
-            listed(&callers),
-            listed(&causes)
+            listed(callers.into_iter()),
+            listed(causes.into_iter())
         ));
     }
 
@@ -304,15 +337,15 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
     }
 }
 
-fn listed(names: &BTreeSet<&str>) -> String {
-    let shown = names
-        .iter()
-        .take(NAMES_MAX)
-        .copied()
-        .collect::<Vec<_>>()
-        .join(", ");
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let more = names.len().saturating_sub(NAMES_MAX);
+    let mut parts: Vec<String> = names.take(NAMES_MAX).map(str::to_owned).collect();
+    parts.extend((more > 0).then(|| format!("{more} more")));
+
+    let last = parts.pop().unwrap_or_default();
+    if parts.is_empty() {
+        last
+    } else {
+        format!("{} and {last}", parts.join(", "))
     }
 }

@@ -5,30 +5,37 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{
-    EndpointCalls, FailureCount, INTERVAL_MS, RouteCalls, ServiceCalls,
-};
+use callboard_proto::api::traffic::{EndpointCalls, INTERVAL_MS, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{ReportedClock, wrong_clocks};
-use super::counts::{Counts, LastCalls, SAMPLE_CALLS};
+use super::counts::Counts;
+use super::diagnosis::Diagnosis;
 use super::edges::{ReportedEdge, reported_edges};
-use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
+use super::episode::Moment;
+use super::explain;
+use super::history::PAIRS_MAX;
+use super::problem::{CallProblem, InstanceCalls, Trouble, describe_problem, failures};
+use super::processes::{ServiceCrashes, WatchedProcess};
 use super::refusals::RefusedReporter;
 use super::routes::{self, RouteFigures};
 use super::rows::{may_read_caller, rows, shown_name};
+use super::series::STEP_S;
 use super::sums::{EndpointFigures, EndpointSum, Figures, Sum};
-use super::table::{PAIRS_MAX, TrafficTable};
+use super::symptom::Symptom;
+use super::table::TrafficTable;
 
 /// The maximum number of services in a report.
 const SERVICE_ROWS_MAX: usize = 10_000;
 /// The maximum number of endpoints of a service in a report.
 const ENDPOINT_ROWS_MAX: usize = 10_000;
+/// The least time without a bad call after which any problem is over, in seconds.
+const PATIENCE_S: u32 = 60;
 /// The maximum number of problems in a report.
 const PROBLEMS_MAX: usize = 1_000;
 
-/// The calls in the last summary of each process.
+/// The present calls.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TrafficReport {
@@ -59,6 +66,15 @@ pub struct TrafficReport {
     /// The sidecars that accept requests from outside; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edge_proxies: Vec<ReportedEdge>,
+    /// The edges and workers that run, or are missed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub processes: Vec<WatchedProcess>,
+    /// The services whose applications have crashed in the last ten minutes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<ServiceCrashes>,
+    /// The age of the history, in the first two minutes after an election.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub young_seconds: Option<u64>,
     /// Whether calls are missing, because a summary, the leader's table or this report was full.
     pub incomplete: bool,
 }
@@ -78,7 +94,9 @@ impl Selection<'_> {
             .is_none_or(|wanted| wanted.eq_ignore_ascii_case(shown_name(caller)))
     }
 
-    fn has_service(self, service: &str) -> bool {
+    /// Whether the report is about this service.
+    #[must_use]
+    pub fn has_service(self, service: &str) -> bool {
         self.service
             .is_none_or(|wanted| wanted.eq_ignore_ascii_case(service))
     }
@@ -118,7 +136,7 @@ impl TrafficReport {
             return;
         }
 
-        let in_pairs = table.pairs.keys().map(|(_, service)| service);
+        let in_pairs = table.history.pairs.keys().map(|(_, service)| service);
         let called: HashSet<String> = in_pairs
             .chain(self.services.iter().map(|row| &row.service))
             .filter(|service| selection.has_service(service))
@@ -146,6 +164,20 @@ impl TrafficReport {
             .iter()
             .fold(0.0, |sum, row| sum + row.rate * row.error_share);
         (rate, if rate > 0.0 { failed / rate } else { 0.0 })
+    }
+
+    /// The share of all calls that get a status of 4xx.
+    pub fn rejected_share(&self) -> f64 {
+        let rejected: f64 = self
+            .services
+            .iter()
+            .map(|row| row.rate * row.rejected_share)
+            .sum();
+        if rejected > 0.0 {
+            rejected / self.total().0
+        } else {
+            0.0
+        }
     }
 
     /// Whether calls begin, but none to any service has ended.
@@ -179,9 +211,15 @@ impl TrafficReport {
         });
 
         let all = self.services.first()?;
-        judge(
+        let calls = counts(all.rate, all.error_share);
+        let trouble = (calls.failed >= 3 && all.error_share >= 0.01).then(|| Trouble {
+            symptom: Symptom::Failing,
+            is_critical: calls.failed >= 5 && all.error_share >= 0.05,
+            text: failures(calls, ""),
+        });
+        describe_problem(
             &all.service,
-            counts(all.rate, all.error_share),
+            trouble,
             &instances.collect::<Vec<_>>(),
             |_| true,
         )
@@ -200,9 +238,13 @@ pub fn report(
     may_read: impl Fn(Resource, &str) -> bool,
     is_out_of_use: impl Fn(&str, &str) -> bool,
 ) -> TrafficReport {
+    let is_readable = |caller: &str, service: &str| {
+        selection.has_caller(caller)
+            && may_read_caller(caller, &may_read)
+            && may_read(Resource::Service, service)
+    };
     let is_shown = |caller: &str, service: &str| {
-        let is_selected = selection.has_caller(caller) && selection.has_service(service);
-        is_selected && may_read_caller(caller, &may_read) && may_read(Resource::Service, service)
+        selection.has_service(service) && is_readable(caller, service)
     };
     let may_read_node = |node: &str| may_read(Resource::Node, node);
 
@@ -220,7 +262,21 @@ pub fn report(
         .values()
         .any(|stored| stored.summary.omitted > 0 && selection.has_caller(&stored.summary.caller));
 
-    let (services, edges) = add_up(table, is_shown, &mut report.incomplete);
+    let (mut services, mut edges) = add_up(table, is_shown, &mut report.incomplete);
+    let mut diagnosis = new_diagnosis(table, &is_readable, now);
+    for name in services.keys() {
+        diagnosis.examine(name);
+    }
+
+    for (&name, service) in &mut services {
+        let span = diagnosis.span(name);
+        for calls in diagnosis.callers_of(name) {
+            service.all.recent.add_series(&calls.pair.total, &span);
+            if let Some(edge) = edges.get_mut(&(calls.caller, name)) {
+                edge.recent.add_series(&calls.pair.total, &span);
+            }
+        }
+    }
     report.edges = edges
         .iter()
         .map(|((caller, service), sum)| sum.figures(Some(caller), service))
@@ -230,11 +286,27 @@ pub fn report(
         &mut report,
         &services,
         selection,
-        now,
+        &diagnosis,
         &may_read_node,
         is_out_of_use,
     );
     report
+}
+
+fn new_diagnosis<'a>(
+    table: &'a TrafficTable,
+    is_readable: &'a dyn Fn(&str, &str) -> bool,
+    now: Instant,
+) -> Diagnosis<'a> {
+    let summaries = table.summaries.values().map(|stored| &stored.summary);
+    let edges = summaries
+        .filter(|it| it.edge.is_some())
+        .map(|it| it.caller.as_str());
+    let moment = Moment {
+        step: table.history.step_at(now),
+        patience: PATIENCE_S.max(2 * table.interval_ms() / 1000) / STEP_S,
+    };
+    Diagnosis::new(&table.history, &edges.collect(), is_readable, moment)
 }
 
 /// The sums of a report by service.
@@ -264,14 +336,11 @@ fn add_up<'a>(
         }
     }
 
-    // A pair stays listed for a while after its last call, with a rate of zero. Its earlier calls
-    // help to judge a service that has too few present ones.
-    for ((caller, name), pair) in &table.pairs {
+    // A pair stays listed for a while after its last call, with a rate of zero.
+    for (caller, name) in table.history.pairs.keys() {
         if is_shown(caller, name)
-            && let Some(service) = bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete)
+            && bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete).is_some()
         {
-            service.last.push(&pair.last);
-            service.earlier_failures.extend(&pair.failure);
             bounded_entry(&mut pairs, (caller, name), PAIRS_MAX, incomplete);
         }
     }
@@ -319,23 +388,37 @@ fn add_services(
     report: &mut TrafficReport,
     services: &ServiceSums<'_>,
     selection: Selection<'_>,
-    now: Instant,
+    diagnosis: &Diagnosis<'_>,
     may_read_node: &impl Fn(&str) -> bool,
     is_out_of_use: impl Fn(&str, &str) -> bool,
 ) {
     let mut problems = Vec::new();
     for (name, service) in services {
-        report.services.push(service.all.figures(None, name));
+        let finding = diagnosis.cases.get(name).map(|case| &case.finding);
+        let mut figures = service.all.figures(None, name);
+        // A raw connection counts as a success once it is open.
+        figures.waiting |= figures.connections.is_some()
+            && finding.is_some_and(|it| it.symptom == Symptom::Hanging);
+        report.services.push(figures);
 
         // The sums by instance are needed only to show them, or to find a problem.
-        let sample = service.sample(now);
-        let may_have_problem = has_failures(sample) || !service.all.ejected.is_empty();
+        let may_have_problem = finding.is_some()
+            || service.all.rates.counts.failed > 0
+            || !service.all.ejected.is_empty();
         if selection.service.is_none() && !may_have_problem {
             continue;
         }
 
-        if let Some(routes) = &mut report.routes {
-            routes.extend(routes::figures(&service.routes));
+        if let Some(routes) = &mut report.routes
+            && service.all.rates.calls > 0.0
+        {
+            let rate_per_call =
+                service.all.rates.calls / f64::from(service.all.recent.tally.calls.max(1.0));
+            routes.extend(routes::figures(
+                &diagnosis.callers_of(name),
+                &diagnosis.span(name),
+                rate_per_call,
+            ));
         }
         let endpoints = service.endpoints(&mut report.incomplete);
         if selection.service.is_some() {
@@ -364,12 +447,19 @@ fn add_services(
                 ejections,
             }
         });
-        let problem = judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node);
-        problems.extend(problem.map(|problem| problem.with_causes(service.causes())));
+        let trouble = finding.map(|it| explain::trouble(it, diagnosis.now.step));
+        problems.extend(describe_problem(
+            name,
+            trouble,
+            &instances.collect::<Vec<_>>(),
+            may_read_node,
+        ));
     }
 
-    // Critical problems come first, so that the limit cuts warnings.
-    problems.sort_by_key(|problem| !problem.critical);
+    for problem in &mut problems {
+        explain::add_history(problem, diagnosis, diagnosis.now.step);
+    }
+    explain::link(&mut problems, diagnosis);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
     problems.truncate(PROBLEMS_MAX);
     report.problems = Some(problems);
@@ -399,59 +489,17 @@ fn is_troubled(endpoint: &EndpointCalls) -> bool {
 #[derive(Default)]
 struct ServiceSum<'a> {
     all: Sum<'a>,
-    /// The recent calls of each of its callers.
-    last: Vec<&'a LastCalls>,
-    failures: Vec<&'a FailureCount>,
-    earlier_failures: Vec<&'a FailureCount>,
     /// The caller, the seconds and the endpoints of each summary. Added up only when they are
     /// needed.
     listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
-    /// The same for the routes.
-    routes: Vec<(f64, &'a [RouteCalls])>,
 }
 
 impl<'a> ServiceSum<'a> {
     fn add(&mut self, row: &ShownRow<'a>) {
         self.all.add(row.calls, row.seconds);
         self.all.processes += row.processes;
-        self.routes.push((row.seconds, &row.calls.routes));
-        self.failures.extend(&row.calls.failures);
         self.listed
             .push((row.caller, row.seconds, &row.calls.endpoints));
-    }
-
-    /// The calls by which the service is judged: those of the last summaries, and earlier ones if
-    /// they are few.
-    fn sample(&self, now: Instant) -> Counts {
-        let present = self.all.rates.counts;
-        if present.calls() >= SAMPLE_CALLS {
-            return present;
-        }
-        let earlier = LastCalls::sample(&self.last, now);
-        if earlier.calls() > present.calls() {
-            earlier
-        } else {
-            present
-        }
-    }
-
-    /// The failures of the last summaries. If they have none, as during an ejection, the last known
-    /// ones.
-    fn causes(&self) -> Vec<FailureCount> {
-        let mut rows = if self.failures.is_empty() {
-            self.earlier_failures.clone()
-        } else {
-            self.failures.clone()
-        };
-
-        // The list of causes is bounded, so the most frequent are added first.
-        rows.sort_by_key(|row| Reverse(row.calls));
-        let mut causes = Vec::new();
-        for row in rows {
-            row.clone().add_to(&mut causes);
-        }
-        causes.sort_by_key(|row| Reverse(row.calls));
-        causes
     }
 
     /// By ID and node. If there are too many, those that fail or are ejected are kept.

@@ -1,12 +1,14 @@
 //! Adds the calls to a service up by route, in a bounded number of rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use callboard_proto::api::traffic::{BOUNDS_US, RouteCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::sums::{Histogram, Rates, rounded};
+use super::series::{Recent, Span};
+use super::sums::rounded;
+use super::symptom::CallsOf;
 
 /// The maximum number of named routes in a report.
 const ROUTE_ROWS_MAX: usize = 50;
@@ -24,68 +26,52 @@ pub struct RouteFigures {
     pub error_share: f64,
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     pub unanswered_share: f64,
+    /// The share of the calls with a status of 4xx; not part of `ErrorShare`.
+    #[serde(default)]
+    pub rejected_share: f64,
     /// The median time to the response headers, in milliseconds; null if no call was timed.
     pub p50_ms: Option<f64>,
     /// The 99th percentile.
     pub p99_ms: Option<f64>,
 }
 
-/// The routes of several summaries, each with the seconds of its period, by name.
-pub(super) fn figures(summaries: &[(f64, &[RouteCalls])]) -> Vec<RouteFigures> {
-    let mut sums: BTreeMap<&str, (Rates, Histogram)> = most_important(summaries)
-        .map(|route| (route, Default::default()))
-        .collect();
-
-    for &(seconds, routes) in summaries {
-        for row in routes {
-            let has_row = sums.contains_key(row.route.as_str());
-            let name = if has_row { row.route.as_str() } else { "" };
-            let (rates, durations) = sums.entry(name).or_default();
-            rates.add(row.calls, row.errors, row.unanswered, seconds);
-            durations.add(&row.durations, seconds);
-        }
+/// The routes of a span by name. Each of its calls stands for `rate_per_call` calls a second.
+pub(super) fn figures(
+    callers: &[CallsOf<'_>],
+    span: &Span,
+    rate_per_call: f64,
+) -> Vec<RouteFigures> {
+    let mut sums = BTreeMap::<&str, Recent>::new();
+    for (route, series) in callers.iter().flat_map(|calls| &calls.pair.routes) {
+        sums.entry(route).or_default().add_series(series, span);
     }
 
-    sums.into_iter()
-        .map(|(route, (rates, durations))| RouteFigures {
+    // The routes with the most failures keep their rows, and then those with the longest wait in all.
+    let mut others = sums.remove("").unwrap_or_default();
+    let mut rows: Vec<_> = sums.into_iter().collect();
+    rows.sort_by_cached_key(|(_, it)| {
+        Reverse((
+            it.tally.failed as u64,
+            it.latencies.total_ms() as u64,
+            it.tally.calls as u64,
+        ))
+    });
+    for (_, recent) in rows.drain(ROUTE_ROWS_MAX.min(rows.len())..) {
+        others.add(&recent);
+    }
+    rows.push(("", others));
+    rows.retain(|(_, recent)| recent.tally.calls > 0.0);
+    rows.sort_by_key(|(route, _)| *route);
+
+    rows.into_iter()
+        .map(|(route, recent)| RouteFigures {
             route: route.to_owned(),
-            rate: rounded(rates.calls),
-            error_share: rates.error_share(),
-            unanswered_share: rates.unanswered_share(),
-            p50_ms: durations.quantile(0.5),
-            p99_ms: durations.quantile(0.99),
+            rate: rounded(f64::from(recent.tally.calls) * rate_per_call),
+            error_share: recent.share(recent.tally.failed),
+            unanswered_share: recent.share(recent.tally.unanswered),
+            rejected_share: recent.share(recent.tally.rejected),
+            p50_ms: recent.quantile_ms(0.5),
+            p99_ms: recent.quantile_ms(0.99),
         })
         .collect()
-}
-
-/// The routes with the most failures, and then those at which callers wait longest in all.
-fn most_important<'a>(summaries: &[(f64, &'a [RouteCalls])]) -> impl Iterator<Item = &'a str> {
-    let mut weights = HashMap::<&str, (u64, u64)>::new();
-    for row in summaries.iter().flat_map(|(_, routes)| *routes) {
-        let (failed, waited_us) = weights.entry(&row.route).or_default();
-        *failed = failed.saturating_add(row.errors.saturating_add(row.unanswered));
-        *waited_us = waited_us.saturating_add(total_wait_us(row));
-    }
-    weights.remove("");
-
-    // The name decides between equals, so that the rows do not change from read to read.
-    let mut ranked: Vec<_> = weights
-        .into_iter()
-        .map(|(route, weight)| (std::cmp::Reverse(weight), route))
-        .collect();
-    if ranked.len() > ROUTE_ROWS_MAX {
-        ranked.select_nth_unstable(ROUTE_ROWS_MAX);
-        ranked.truncate(ROUTE_ROWS_MAX);
-    }
-    ranked.into_iter().map(|(_, route)| route)
-}
-
-/// An upper estimate. A call that was not timed counts one microsecond.
-fn total_wait_us(row: &RouteCalls) -> u64 {
-    let above_all = 2 * BOUNDS_US[BOUNDS_US.len() - 1];
-    let bounds = BOUNDS_US.into_iter().chain([above_all]);
-    bounds
-        .zip(row.durations)
-        .map(|(bound_us, count)| bound_us.saturating_mul(count))
-        .fold(row.calls, u64::saturating_add)
 }

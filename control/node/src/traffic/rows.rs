@@ -71,6 +71,10 @@ fn contents_size(calls: &ServiceCalls) -> usize {
         + calls.endpoints.capacity() * size_of::<EndpointCalls>()
         + of_endpoints
         + calls.routes.capacity() * size_of::<RouteCalls>()
-        + calls.routes.len() * FAILURE_TEXT_MAX
+        + calls
+            .routes
+            .iter()
+            .map(|row| row.route.len() + size_of_val(&row.latencies[..]))
+            .sum::<usize>()
         + calls.samples.iter().map(sample_size).sum::<usize>()
 }

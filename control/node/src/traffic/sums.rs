@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_proto::api::traffic::{
-    BOUNDS_US, Durations, EjectionCause, EndpointCalls, ServiceCalls,
-};
+use callboard_proto::api::traffic::{EjectionCause, EndpointCalls, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
 use super::rows::{OUTSIDE, shown_name};
+use super::series::Recent;
 
 /// Calls to a service.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -34,6 +33,9 @@ pub struct Figures {
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
     pub unanswered_share: f64,
+    /// The share of the calls with a status of 4xx; not part of `ErrorShare`.
+    #[serde(default)]
+    pub rejected_share: f64,
     /// Whether calls begin, but none has ended. There is no success rate then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waiting: bool,
@@ -135,34 +137,14 @@ impl Rates {
     }
 }
 
-/// Calls by duration. It holds calls a second, because the periods of summaries differ.
-#[derive(Default)]
-pub(super) struct Histogram([f64; BOUNDS_US.len() + 1]);
-
-impl Histogram {
-    pub(super) fn add(&mut self, durations: &Durations, seconds: f64) {
-        for (sum, count) in self.0.iter_mut().zip(durations) {
-            *sum += *count as f64 / seconds;
-        }
+/// The figures that are read from the history.
+impl Recent {
+    pub(super) fn share(&self, calls: f32) -> f64 {
+        rounded((f64::from(calls) / f64::from(self.tally.calls.max(1.0))).min(1.0))
     }
 
-    /// In milliseconds, interpolated within its bucket; at most the highest bound.
-    pub(super) fn quantile(&self, share: f64) -> Option<f64> {
-        let mut rank = self.0.iter().sum::<f64>() * share;
-        let mut lower = 0.0;
-        if rank <= 0.0 {
-            return None;
-        }
-
-        for (count, bound) in self.0.into_iter().zip(BOUNDS_US) {
-            let upper = bound as f64 / 1000.0;
-            if rank <= count {
-                return Some(rounded(lower + (upper - lower) * rank / count));
-            }
-            rank -= count;
-            lower = upper;
-        }
-        Some(lower)
+    pub(super) fn quantile_ms(&self, share: f64) -> Option<f64> {
+        self.latencies.quantile(share).map(rounded)
     }
 }
 
@@ -171,7 +153,8 @@ impl Histogram {
 pub(super) struct Sum<'a> {
     pub(super) processes: usize,
     pub(super) rates: Rates,
-    durations: Histogram,
+    /// From the history. All else is from the last summaries.
+    pub(super) recent: Recent,
     pub(super) ejected: BTreeSet<(&'a str, &'a str)>,
     connections: Option<ConnectionFigures>,
     /// Whether a row has calls that have ended.
@@ -182,9 +165,8 @@ impl<'a> Sum<'a> {
     pub(super) fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
         self.rates
             .add(calls.calls, calls.errors, calls.unanswered, seconds);
-        self.durations.add(&calls.durations, seconds);
         let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
-        self.has_outcome |= !calls.waiting && (counts.calls() > 0 || !calls.routes.is_empty());
+        self.has_outcome |= !calls.waiting && counts.calls() > 0;
 
         let ejected = calls
             .endpoints
@@ -208,17 +190,25 @@ impl<'a> Sum<'a> {
 
     /// The figures of one caller, or of all without one.
     pub(super) fn figures(&self, caller: Option<&str>, service: &str) -> Figures {
+        // Without present calls, earlier ones would look current.
+        let none = Recent::default();
+        let recent = if self.has_outcome {
+            &self.recent
+        } else {
+            &none
+        };
         Figures {
             caller: caller.map_or("", shown_name).to_owned(),
             outside: caller == Some(OUTSIDE),
             service: service.to_owned(),
             processes: self.processes,
             rate: rounded(self.rates.calls),
-            error_share: self.rates.error_share(),
-            unanswered_share: self.rates.unanswered_share(),
+            error_share: recent.share(recent.tally.failed),
+            unanswered_share: recent.share(recent.tally.unanswered),
+            rejected_share: recent.share(recent.tally.rejected),
             waiting: self.is_waiting(),
-            p50_ms: self.durations.quantile(0.5),
-            p99_ms: self.durations.quantile(0.99),
+            p50_ms: recent.quantile_ms(0.5),
+            p99_ms: recent.quantile_ms(0.99),
             ejected: self.ejected.len(),
             connections: self.connections,
         }

@@ -1,23 +1,19 @@
-//! The last summary of each process, within a bound on memory.
+//! The last summary of each process, which has the present rates and instances, and the history of
+//! them all. Both have a bound on memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{
-    FailureCount, INTERVAL_MS, ServiceCalls, TrafficReceipt, TrafficSummary,
-};
+use callboard_proto::api::traffic::{INTERVAL_MS, ServiceCalls, TrafficReceipt, TrafficSummary};
 use imbl::OrdMap;
 use tracing::warn;
 
-use super::counts::{Counts, LastCalls};
+use super::arrival::rows_mut;
+use super::history::History;
 use super::rows::{rows, size};
 
 /// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
-/// The maximum number of pairs of caller and service that are remembered, and that a report lists.
-pub(super) const PAIRS_MAX: usize = 20_000;
-/// How long a pair without calls stays listed.
-const PAIR_RETENTION: Duration = Duration::from_secs(300);
 /// The interval grows by this for each process, so that the leader gets about 200 summaries a
 /// second at most.
 const MS_PER_PROCESS: usize = 5;
@@ -34,8 +30,7 @@ pub struct TrafficTable {
     /// The calls that it has served and no caller reports, by the same key. They are kept apart
     /// because they count later, and are no votes in verdicts.
     pub(super) served: OrdMap<(String, String), StoredSummary>,
-    /// By caller and service.
-    pub(super) pairs: OrdMap<(String, String), Pair>,
+    pub(super) history: History,
     /// When a summary was last refused for lack of memory, if that was lately.
     pub(super) full: Option<Instant>,
     size: usize,
@@ -49,15 +44,6 @@ pub(super) struct StoredSummary {
     readable: u128,
     size: usize,
     expires: Instant,
-}
-
-/// The recent calls of a caller to a service.
-#[derive(Debug, Clone)]
-pub(super) struct Pair {
-    pub(super) last: LastCalls,
-    /// The most frequent failure of the last summary that had one.
-    pub(super) failure: Option<FailureCount>,
-    reported: Instant,
 }
 
 impl TrafficTable {
@@ -76,6 +62,7 @@ impl TrafficTable {
         let mut receipt = TrafficReceipt::default();
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
+        receipt.diagnoses = true;
         if let Some(mut stored) = self.admit(summary, now) {
             // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
@@ -132,8 +119,19 @@ impl TrafficTable {
         })
     }
 
-    /// Reserves the memory of a summary and notes its pairs; none if the table is full.
-    fn admit(&mut self, summary: TrafficSummary, now: Instant) -> Option<StoredSummary> {
+    /// Reserves the memory of a summary and adds it to the history; none if the table is full.
+    fn admit(&mut self, mut summary: TrafficSummary, now: Instant) -> Option<StoredSummary> {
+        for (caller, calls) in rows(&summary) {
+            if !self.history.add(caller, calls, now) {
+                self.note_full(now);
+            }
+        }
+        // Only the history needs these.
+        for calls in rows_mut(&mut summary) {
+            calls.routes = Vec::new();
+            calls.failures = Vec::new();
+        }
+
         let size = size(&summary);
         if self.size + size > SIZE_MAX {
             self.note_full(now);
@@ -141,9 +139,6 @@ impl TrafficTable {
         }
         self.size += size;
 
-        for (caller, calls) in rows(&summary) {
-            self.note_pair(caller, calls, now);
-        }
         Some(StoredSummary {
             summary: Arc::new(summary),
             readable: 0,
@@ -151,24 +146,6 @@ impl TrafficTable {
             // Two and a half intervals, so that one summary may be lost.
             expires: now + Duration::from_millis(self.interval_ms().into()) * 5 / 2,
         })
-    }
-
-    fn note_pair(&mut self, caller: &str, calls: &ServiceCalls, now: Instant) {
-        let key = (caller.to_owned(), calls.service.clone());
-        if self.pairs.len() >= PAIRS_MAX && !self.pairs.contains_key(&key) {
-            return;
-        }
-        let pair = self.pairs.entry(key).or_insert_with(|| Pair {
-            last: LastCalls::default(),
-            failure: None,
-            reported: now,
-        });
-
-        pair.reported = now;
-        let most_frequent = calls.failures.iter().max_by_key(|row| row.calls);
-        pair.failure = most_frequent.cloned().or(pair.failure.take());
-        let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
-        pair.last.push(counts, now);
     }
 
     /// Removes what is too old, at most once a second.
@@ -191,13 +168,6 @@ impl TrafficTable {
                 summaries.remove(key);
             }
         }
-        for (key, _) in self
-            .pairs
-            .clone()
-            .iter()
-            .filter(|(_, pair)| pair.reported + PAIR_RETENTION <= now)
-        {
-            self.pairs.remove(key);
-        }
+        self.history.expire(now);
     }
 }

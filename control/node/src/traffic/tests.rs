@@ -163,13 +163,16 @@ fn a_quiet_service_is_judged_by_its_last_calls_and_a_busy_one_by_the_present() {
     assert_eq!([after(0, 1, 1), after(5, 1, 1)], ["", ""]);
     assert_eq!(after(10, 1, 1), "warning: 100% of calls fail (3 of 3)");
     assert_eq!(after(15, 2, 2), "critical: 100% of calls fail (5 of 5)");
-    assert_eq!(after(20, 1, 0), "critical: 83% of calls fail (5 of 6)");
-    assert_eq!(after(71, 0, 0), "");
     assert_eq!(
-        after(75, 500, 300),
+        after(40, 1, 0),
+        "critical: 100% of calls fail (5 of 5), last seen 25 s ago"
+    );
+    assert_eq!(after(80, 0, 0), "");
+    assert_eq!(
+        after(85, 500, 300),
         "critical: 60% of calls fail (300 of 500)"
     );
-    assert_eq!(after(80, 20, 0), "");
+    assert_eq!(after(100, 50, 0), "");
 }
 
 #[test]
@@ -202,6 +205,7 @@ fn processes_add_up_as_far_as_they_are_readable() {
     let of_web = shown(&table, "job");
     let expected = json!([{
         "Service": "db", "Processes": 2, "Rate": 30.0, "ErrorShare": 0.1, "UnansweredShare": 0.04,
+        "RejectedShare": 0.0,
         "P50Ms": 7.5, "P99Ms": 9.95, "Ejected": 1,
     }]);
     assert_eq!(of_web["Services"], expected);

@@ -136,7 +136,8 @@ impl Timelines {
             self.sweep(step_at(to.saturating_sub(interval)).saturating_sub(STEPS));
         }
 
-        for (caller, calls) in rows(summary) {
+        // Calls that still wait are reported again at their end.
+        for (caller, calls) in rows(summary).filter(|(_, it)| !(it.waiting && it.ended.is_some())) {
             self.add_calls(caller, calls, &shares);
         }
     }

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use callboard_proto::ServiceName;
+use callboard_proto::api::traffic::latencies::BUCKETS;
 use callboard_proto::api::traffic::{
     BAD_CALL_ROWS_MAX, CallSample, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINTS_MAX, EdgeState,
     FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX,
@@ -24,8 +25,9 @@ pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
     if !(1..=PROCESS_MAX).contains(&summary.process.len()) {
         return Err(format!("Invalid Process: it has 1 to {PROCESS_MAX} bytes"));
     }
-    let host = summary.clock.as_ref().map_or("", |clock| &clock.host);
-    if host.len() > FAILURE_TEXT_MAX || !host.bytes().all(|byte| byte.is_ascii_graphic()) {
+    let of_clock = summary.clock.iter().map(|clock| &clock.host);
+    let mut hosts = of_clock.chain(summary.life.iter().map(|life| &life.host));
+    if hosts.any(|host| !is_text(host) || host.contains(' ')) {
         return Err(format!(
             "Invalid Host: at most {FAILURE_TEXT_MAX} printable ASCII characters"
         ));
@@ -84,7 +86,11 @@ fn validate_edge(edge: &EdgeState) -> Result<(), String> {
     const TIMES: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
 
     let names = edge.certificates.iter().map(|row| &row.name);
-    let mut texts = names.chain(&edge.faults).chain([&edge.host]);
+    let wanted = edge
+        .refused
+        .iter()
+        .flat_map(|it| [&it.wanted_host, &it.similar_host]);
+    let mut texts = names.chain(wanted).chain(&edge.faults).chain([&edge.host]);
     if edge.certificates.len().max(edge.faults.len()) > EDGE_ROWS_MAX
         || !texts.all(|text| text.len() <= EDGE_TEXT_MAX && is_printable(text))
     {
@@ -112,6 +118,10 @@ fn validate_calls(calls: &ServiceCalls) -> Result<(), String> {
 
     if calls.routes.len() > ROUTES_MAX || !calls.routes.iter().all(|row| is_text(&row.route)) {
         return Err(invalid_rows("Routes", ROUTES_MAX));
+    }
+    let mut buckets = calls.routes.iter().flat_map(|row| &row.latencies);
+    if buckets.any(|(bucket, _)| usize::from(*bucket) >= BUCKETS) {
+        return Err(format!("Invalid Latencies: a bucket is below {BUCKETS}"));
     }
     calls.samples.iter().try_for_each(validate_sample)
 }

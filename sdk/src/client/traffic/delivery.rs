@@ -9,7 +9,7 @@ use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary}
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
-use super::limits::{keep_totals, remove_details};
+use super::limits::{keep_totals, remove_details, remove_symptoms};
 use crate::error::{Error, chain};
 use crate::registry::{Api, decode, encode};
 
@@ -24,6 +24,7 @@ pub(super) struct Delivery {
     refusal: Option<StatusCode>,
     /// False while the leader is of a release without routes, samples and served calls.
     takes_details: bool,
+    takes_symptoms: bool,
     marks_requests: Arc<AtomicBool>,
 }
 
@@ -33,6 +34,7 @@ impl Delivery {
             pause_ms: INTERVAL_MS,
             refusal: None,
             takes_details: true,
+            takes_symptoms: true,
             marks_requests,
         }
     }
@@ -55,6 +57,8 @@ impl Delivery {
             keep_totals(&mut summary);
         } else if !self.takes_details {
             remove_details(&mut summary);
+        } else if !self.takes_symptoms {
+            remove_symptoms(&mut summary);
         }
 
         match send(api, &summary).await {
@@ -69,6 +73,7 @@ impl Delivery {
         // Without a leader, a node responds without looking at the summary or the token.
         if receipt.stored {
             self.takes_details = receipt.detailed;
+            self.takes_symptoms = receipt.diagnoses;
             if self.refusal.take().is_some() {
                 info!(caller, "traffic summaries are accepted again");
             }

@@ -62,8 +62,33 @@ fn limit_edge(edge: &mut EdgeState) {
     }
 }
 
-/// Removes what a node of an earlier release would log as unknown.
+/// Removes what a leader that does not diagnose would log as unknown.
+pub(super) fn remove_symptoms(summary: &mut TrafficSummary) {
+    summary.life = None;
+    if let Some(edge) = &mut summary.edge {
+        edge.refused = None;
+    }
+
+    for calls in all_calls(summary) {
+        calls.ended = None;
+        if let Some(connections) = &mut calls.connections {
+            connections.responses = 0;
+            connections.waited_us = 0;
+            connections.waiting = 0;
+        }
+        for row in &mut calls.routes {
+            row.latencies.clear();
+            row.typical_us = None;
+            row.forbidden = 0;
+            row.not_found = 0;
+            row.invalid = 0;
+        }
+    }
+}
+
+/// The same for a leader of a still earlier release.
 pub(super) fn remove_details(summary: &mut TrafficSummary) {
+    remove_symptoms(summary);
     summary.edge = None;
     summary.served.clear();
     for calls in &mut summary.services {

@@ -63,7 +63,10 @@ fn service_calls(service: &str, mut itself: EndpointCalls, mut period: Period) -
     calls.failures = period.failures;
     calls.routes = period.routes;
     calls.connections = period.connections;
-    calls.waiting = period.ended.calls == 0 && period.connections.is_none();
+    if period.connections.is_none() {
+        calls.waiting = period.ended.calls == 0 && period.abandoned.is_empty();
+        calls.ended = Some(period.ended.calls);
+    }
 
     for (_, mut sample) in period.samples {
         sample.id.clone_from(&itself.id);

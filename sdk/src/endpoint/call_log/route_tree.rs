@@ -3,6 +3,8 @@
 //! A prefix of real routes is followed by few names, and a prefix of values by ever new ones. Once
 //! a prefix has had too many, only its frequent names stay, such as `/users/me`. They are found
 //! with the algorithm of Misra and Gries. The tree keeps hashes and has a bounded size. Pure.
+//!
+//! Any segment may be a secret until it has *proved* to be a name, by coming again and again.
 
 use callboard_proto::api::traffic::CallRoute;
 
@@ -14,6 +16,11 @@ const PREFIXES_MAX: usize = 128;
 const FREQUENT_CALLS: u32 = 8;
 /// ...and one in this many calls of its prefix.
 const FREQUENT_ONE_IN: u32 = 50;
+/// The calls that prove a name.
+const PROOF_CALLS: u8 = 5;
+/// The same below a path with this many other unproved segments, which are probably values.
+const CROWDED_PROOF_CALLS: u8 = 20;
+const CROWD: usize = 4;
 /// After this many calls of a prefix its counts are halved, so that they follow the traffic.
 const HALVE_AT_CALLS: u32 = 4096;
 
@@ -57,6 +64,9 @@ struct Name {
     hash: u32,
     /// The calls that the server found, less one for each name that had no slot.
     calls: u32,
+    /// All its calls, as far as a proof needs them.
+    seen: u8,
+    is_proved: bool,
 }
 
 impl RouteTree {
@@ -66,6 +76,7 @@ impl RouteTree {
             let prefix = self.prefix(prefix_hash);
             let variety_before = prefix.variety;
             prefix.count(name, is_found);
+            prefix.add_proof(name);
 
             let is_name = prefix.is_name(name);
             let has_changed = prefix.variety != variety_before;
@@ -80,6 +91,27 @@ impl RouteTree {
             let mut prefixes = self.prefixes.iter();
             let prefix = prefixes.find(|prefix| prefix.hash == prefix_hash);
             prefix.is_none_or(|prefix| prefix.is_name(name))
+        })
+    }
+
+    /// Returns an earlier result of [`Self::learn`] as it may leave the host: only with proved names.
+    pub(super) fn publish(&self, route: &CallRoute) -> CallRoute {
+        let route = self.revise(route);
+        if route.is_exact() || route.is_empty() {
+            return route;
+        }
+
+        let mut prefix_hash = METHODS;
+        route.without_values(|part| {
+            if prefix_hash == METHODS {
+                prefix_hash = ROOT;
+                return false;
+            }
+            let prefix = self.prefixes.iter().find(|it| it.hash == prefix_hash);
+            prefix_hash = extend(prefix_hash, part);
+
+            let mut names = prefix.iter().flat_map(|prefix| &prefix.names);
+            !names.any(|name| name.is_proved && name.hash == name_hash(prefix_hash))
         })
     }
 
@@ -142,7 +174,11 @@ impl Prefix {
             return;
         }
         if let Some(slot) = self.names.iter_mut().find(|slot| slot.calls == 0) {
-            *slot = Name { hash, calls };
+            *slot = Name {
+                hash,
+                calls,
+                ..Name::default()
+            };
             return;
         }
 
@@ -152,6 +188,28 @@ impl Prefix {
         for name in &mut self.names {
             name.calls -= 1;
         }
+    }
+
+    fn add_proof(&mut self, hash: u32) {
+        let Some(slot) = self
+            .names
+            .iter()
+            .position(|name| name.hash == hash)
+            .filter(|slot| !self.names[*slot].is_proved)
+        else {
+            return;
+        };
+        let unproved = self.names.iter().filter(|it| it.calls > 0 && !it.is_proved);
+        let is_crowded = self.hash != ROOT && unproved.count() > CROWD;
+
+        let name = &mut self.names[slot];
+        name.seen += 1;
+        name.is_proved = name.seen
+            >= if is_crowded {
+                CROWDED_PROOF_CALLS
+            } else {
+                PROOF_CALLS
+            };
     }
 
     /// Returns whether a segment after this prefix is part of the route, and not a value.
@@ -176,8 +234,7 @@ fn walk(route: &CallRoute, mut is_name: impl FnMut(u64, u32) -> bool) -> CallRou
     let mut prefix = METHODS;
     route.without_values(|part| {
         let with_part = extend(prefix, part);
-        let name = (with_part >> 32) as u32 ^ with_part as u32;
-        let is_value = part == b"*" || !is_name(prefix, name.max(1));
+        let is_value = part == b"*" || !is_name(prefix, name_hash(with_part));
 
         // All methods share what is known about paths.
         prefix = match prefix {
@@ -187,6 +244,11 @@ fn walk(route: &CallRoute, mut is_name: impl FnMut(u64, u32) -> bool) -> CallRou
         };
         is_value
     })
+}
+
+/// Shortens the hash of a prefix to that of its last name, which is never zero.
+fn name_hash(prefix: u64) -> u32 {
+    ((prefix >> 32) as u32 ^ prefix as u32).max(1)
 }
 
 /// Returns the hash of a prefix with one more segment.

@@ -4,13 +4,13 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use callboard_proto::api::traffic::{
-    BOUNDS_US, CallRoute, CallSample, Connections, FailureCount, RouteCalls,
-};
+use callboard_proto::api::traffic::{CallRoute, CallSample, Connections, FailureCount, RouteCalls};
 
 use super::ended_call::EndedCall;
+use super::route_row::RouteRow;
 use super::route_tree::RouteTree;
 use super::samples::Samples;
+use super::usual_times::UsualTimes;
 use crate::endpoint::failure::{Class, Failure};
 
 /// The maximum number of routes in a period. Further ones share the empty route.
@@ -23,12 +23,13 @@ const CAUSE_ROWS_MAX: usize = 192;
 pub(super) struct Tally {
     tree: RouteTree,
     /// The texts of the routes are set when the rows are taken.
-    routes: Vec<(CallRoute, RouteCalls)>,
+    routes: Vec<(CallRoute, RouteRow)>,
     causes: Vec<CauseRow>,
     samples: Samples,
-    all: RouteCalls,
+    all: RouteRow,
+    usual: UsualTimes,
+    abandoned: HashMap<u32, u64>,
     refused: u64,
-    good: GoodTimes,
     marked: u64,
     unmarked: u64,
 }
@@ -43,14 +44,6 @@ struct CauseRow {
     bad: u64,
 }
 
-/// The times of the calls that succeeded.
-#[derive(Debug, Default)]
-struct GoodTimes {
-    calls: u64,
-    sum_us: u64,
-    sum_of_logarithms: f64,
-}
-
 /// The calls of a period, in the terms of a summary. Endpoints are the numbers of their keys.
 #[derive(Debug, Default)]
 pub(crate) struct Period {
@@ -59,6 +52,8 @@ pub(crate) struct Period {
     pub(crate) bad_calls: HashMap<u32, Vec<FailureCount>>,
     pub(crate) samples: Vec<(Option<u32>, CallSample)>,
     pub(crate) connections: Option<Connections>,
+    /// By endpoint, the calls that were cancelled within their usual time. No other field has them.
+    pub(crate) abandoned: HashMap<u32, u64>,
     /// The requests that told their servers that the caller reports them, and the others.
     pub(crate) marked: u64,
     pub(crate) unmarked: u64,
@@ -80,19 +75,29 @@ impl Tally {
             call.record.route = self.tree.learn(&call.record.route, is_found);
             // Joining rows makes room, and is worth its cost only when the table is full.
             if self.routes.len() >= ROUTE_ROWS_MAX && self.tree.take_change() {
-                self.revise();
+                self.rename(RouteTree::revise);
             }
 
-            count(self.route_row(call.record.route), &call);
             self.marked += u64::from(call.record.is_marked);
             self.unmarked += u64::from(!call.record.is_marked);
+            if self.is_abandoned(&call) {
+                *self
+                    .abandoned
+                    .entry(call.endpoint.unwrap_or_default())
+                    .or_default() += 1;
+                return;
+            }
+
+            if !call.is_failed && call.record.status.is_some() {
+                self.usual
+                    .responded(call.record.route, call.record.took_us, call.ended_ms);
+            }
+            self.route_row(call.record.route).count(&call);
         }
 
-        count(&mut self.all, &call);
-        match call.cause() {
-            Some(cause) => self.refused += u64::from(cause.class().is_none()),
-            None if call.record.status.is_some() => self.good.add(call.record.took_us),
-            None => {}
+        self.all.count(&call);
+        if let Some(cause) = call.cause() {
+            self.refused += u64::from(cause.class().is_none());
         }
 
         if let Some(cause) = call.failure.filter(|_| call.is_failed || call.is_bad()) {
@@ -107,21 +112,32 @@ impl Tally {
         self.samples.add(&call);
     }
 
+    fn is_abandoned(&self, call: &EndedCall) -> bool {
+        let record = &call.record;
+        call.cause() == Some(Failure::Cancelled)
+            && !record.is_logged
+            && self
+                .usual
+                .is_usual_wait(record.route, record.took_us, call.ended_ms)
+    }
+
     /// Ends the period. What was learned about routes stays.
     pub(super) fn take(&mut self, now_ms: u64) -> Period {
-        self.revise();
-        let good = std::mem::take(&mut self.good);
+        self.rename(RouteTree::publish);
+        let all = std::mem::take(&mut self.all);
         let mut period = Period {
             marked: std::mem::take(&mut self.marked),
             unmarked: std::mem::take(&mut self.unmarked),
-            ended: std::mem::take(&mut self.all),
+            abandoned: std::mem::take(&mut self.abandoned),
             refused: std::mem::take(&mut self.refused),
-            mean_us: good.mean_us(),
-            geometric_mean_us: good.geometric_mean_us(),
+            mean_us: all.good.mean_us(),
+            geometric_mean_us: all.good.geometric_mean_us(),
+            ended: all.finish(),
             ..Period::default()
         };
 
-        for (route, mut row) in self.routes.drain(..) {
+        for (route, row) in self.routes.drain(..) {
+            let mut row = row.finish();
             row.route = route.to_string();
             period.routes.push(row);
         }
@@ -142,7 +158,7 @@ impl Tally {
 
         // A sample may be older than the discovery that a part of its route is a value.
         for call in self.samples.take() {
-            let route = self.tree.revise(&call.record.route);
+            let route = self.tree.publish(&call.record.route);
             period
                 .samples
                 .push((call.endpoint, sample(&call, route, now_ms)));
@@ -150,23 +166,23 @@ impl Tally {
         period
     }
 
-    /// Joins the rows whose routes have turned out to differ only in values.
-    fn revise(&mut self) {
+    /// Replaces further segments by `*`, and joins the rows whose routes become equal.
+    fn rename(&mut self, renamed: fn(&RouteTree, &CallRoute) -> CallRoute) {
         let rows = Vec::with_capacity(self.routes.capacity());
         for (route, row) in std::mem::replace(&mut self.routes, rows) {
-            let route = self.tree.revise(&route);
+            let route = renamed(&self.tree, &route);
             self.route_row(route).add(&row);
         }
 
         let rows = Vec::with_capacity(self.causes.capacity());
         for mut row in std::mem::replace(&mut self.causes, rows) {
-            row.route = self.tree.revise(&row.route);
+            row.route = renamed(&self.tree, &row.route);
             self.add_cause(row);
         }
     }
 
     /// Finds or adds the row of a route. In a full table, a new route gets the row without one.
-    fn route_row(&mut self, mut route: CallRoute) -> &mut RouteCalls {
+    fn route_row(&mut self, mut route: CallRoute) -> &mut RouteRow {
         let mut position = self.routes.iter().position(|(known, _)| *known == route);
         if position.is_none() && self.routes.len() >= ROUTE_ROWS_MAX {
             route = CallRoute::default();
@@ -174,7 +190,7 @@ impl Tally {
         }
 
         let position = position.unwrap_or_else(|| {
-            self.routes.push((route, RouteCalls::default()));
+            self.routes.push((route, RouteRow::default()));
             self.routes.len() - 1
         });
         &mut self.routes[position].1
@@ -207,40 +223,6 @@ impl Tally {
                 && row.cause == wanted.cause
                 && row.route == wanted.route
         })
-    }
-}
-
-impl GoodTimes {
-    fn add(&mut self, took_us: u32) {
-        self.calls += 1;
-        self.sum_us += u64::from(took_us);
-        self.sum_of_logarithms += f64::from((took_us.max(1) as f32).log2());
-    }
-
-    fn mean_us(&self) -> Option<u32> {
-        self.sum_us.checked_div(self.calls).map(|mean| mean as u32)
-    }
-
-    fn geometric_mean_us(&self) -> Option<u32> {
-        (self.calls > 0).then(|| (self.sum_of_logarithms / self.calls as f64).exp2().round() as u32)
-    }
-}
-
-/// Adds a call to a row. Of one that was logged before, only the failure is new.
-fn count(row: &mut RouteCalls, call: &EndedCall) {
-    match call.cause() {
-        Some(cause) if cause.is_unanswered() => row.unanswered += 1,
-        Some(_) => row.errors += 1,
-        None => {}
-    }
-    if call.record.is_logged {
-        return;
-    }
-
-    row.calls += 1;
-    if call.record.status.is_some() {
-        let took_us = u64::from(call.record.took_us);
-        row.durations[BOUNDS_US.partition_point(|bound| *bound < took_us)] += 1;
     }
 }
 

@@ -26,6 +26,13 @@ fn call(path: &str, status: u16) -> EndedCall {
     }
 }
 
+/// Adds a call often enough to prove its route.
+fn add_often(log: &CallLog, call: EndedCall) {
+    for _ in 0..5 {
+        log.add(call);
+    }
+}
+
 /// Ends a period, and returns its routes with their calls.
 fn routes(log: &CallLog) -> Vec<String> {
     let rows = log.take(0).routes.into_iter();
@@ -45,8 +52,8 @@ fn words_that_never_end_become_one_route() {
             log.add(call("/users/me/cart", 200));
         }
     }
-    log.add(call("/api/v1/users", 200));
-    log.add(call("/api/v1/orders", 200));
+    add_often(&log, call("/api/v1/users", 200));
+    add_often(&log, call("/api/v1/orders", 200));
 
     let names: Vec<_> = log
         .take(0)
@@ -83,15 +90,15 @@ fn a_scanner_does_not_hide_a_rare_route() {
     for number in 0..1000 {
         log.add(call(&format!("/{}", word(number)), 404));
     }
-    log.add(call("/orders", 200));
-    assert_eq!(routes(&log), ["GET /* 1000", "GET /orders 1"]);
+    add_often(&log, call("/orders", 200));
+    assert_eq!(routes(&log), ["GET /* 1000", "GET /orders 5"]);
 }
 
 #[test]
 fn bad_calls_have_client_errors_and_failures_do_not() {
     let log = CallLog::default();
     for (path, status) in [("/a", 200), ("/a", 302), ("/b", 404), ("/c/7", 500)] {
-        log.add(call(path, status));
+        add_often(&log, call(path, status));
     }
 
     let period = log.take(0);
@@ -110,6 +117,7 @@ fn bad_calls_have_client_errors_and_failures_do_not() {
 #[test]
 fn samples_keep_a_rare_failure_and_the_slowest_call() {
     let log = CallLog::default();
+    add_often(&log, call("/rare", 200));
     log.add(call("/rare", 502));
     for number in 1..=100 {
         log.add(call("/often", 500));
@@ -141,4 +149,42 @@ fn logging_allocates_nothing_once_the_tables_have_grown() {
         }
     });
     assert_eq!(counted.count_total, 0);
+}
+
+#[test]
+fn a_segment_leaves_the_host_only_once_it_has_proved_to_be_a_name() {
+    let log = CallLog::default();
+    for number in 0..400 {
+        for status in [200, 404, 500] {
+            log.add(call(&format!("/reset/secret{}/form", word(number)), status));
+        }
+        let period = format!("{:?}", log.take(0));
+        assert!(!period.contains("secret"), "{period}");
+        assert_eq!(period.contains("GET /reset/*"), number > 0);
+    }
+}
+
+#[test]
+fn only_a_cancellation_beyond_the_usual_time_is_a_failure() {
+    for (path, waited_ms, unanswered) in [
+        ("/search", 150, 0),
+        ("/search", 3000, 1),
+        ("/poll", 20_000, 0),
+    ] {
+        let log = CallLog::default();
+        let mut answered = call("/search", 200);
+        answered.record.took_us = 300_000;
+        add_often(&log, answered);
+
+        let mut cancelled = call(path, 500);
+        cancelled.failure = Some(Failure::Cancelled);
+        cancelled.record.status = None;
+        cancelled.record.took_us = 1000 * waited_ms;
+        log.add(cancelled);
+        assert_eq!(
+            log.take(0).ended.unanswered,
+            unanswered,
+            "{path} {waited_ms}"
+        );
+    }
 }

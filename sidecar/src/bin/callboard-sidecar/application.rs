@@ -107,11 +107,16 @@ impl Application {
         }
     }
 
+    /// None while it runs.
+    pub(crate) fn status(&self) -> Option<ExitStatus> {
+        *self.status.borrow()
+    }
+
     /// The exit code of the sidecar: that of the application.
     pub(crate) fn exit_code(&self) -> ExitCode {
         // If it is still running, it is killed when this is dropped.
         let killed = ExitStatus::from_raw(Signal::KILL.as_raw());
-        exit_code(self.status.borrow().unwrap_or(killed))
+        exit_code(self.status().unwrap_or(killed))
     }
 }
 

@@ -119,7 +119,9 @@ async fn serve(
         replacements,
         before_close: None,
         in_service,
+        application_exit: Arc::default(),
     };
+    let application_exit = Arc::clone(&lifecycle.application_exit);
     // The drain stops the application after its inbound requests, and before the outbound ports
     // close.
     if let Some(application) = application.clone() {
@@ -130,7 +132,11 @@ async fn serve(
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
-            () = ended(application.as_deref()) => {}
+            () = ended(application.as_deref()) => {
+                if let Some(status) = application.as_deref().and_then(Application::status) {
+                    application_exit.get_or_init(|| status);
+                }
+            }
             () = panicked.cancelled() => {}
         }
         announce_drain(log);

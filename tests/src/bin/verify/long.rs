@@ -73,6 +73,14 @@ pub(crate) const STEPS: &[Step] = &[
         },
     ),
     Step::new(
+        "diagnosis",
+        "the first problem names the cause of each incident, and harmless events raise none",
+        || {
+            prepare((INSTALL.run)())?;
+            tests("binary(=data_plane) and test(/^diagnosis::.*long_/)")
+        },
+    ),
+    Step::new(
         "bridge",
         "100,000 keys, an import of 500 MB, and locks, failures and upgrades in a move",
         || {

@@ -3,14 +3,14 @@
 
 import { token, url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
-import { mayReadAll } from "../../lib/identity.js";
+import { mayReadAll, useMayWrite } from "../../lib/identity.js";
 import { useData } from "../../lib/live.js";
 import { link } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
 import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
-import { Failures, figure, RefusedReporters, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
+import { Cause, Failures, figure, RefusedReporters, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
 import { ServiceCalls } from "./calls.js";
 import { History } from "./history.js";
@@ -36,7 +36,8 @@ export default function Service({ params: { name, tab } }) {
   const entries = data.value;
   const { traffic, error } = useTraffic(name);
   const { release, error: releaseError } = useRelease(entries?.length ? name : null);
-  const mayRelease = Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
+  const mayWrite = useMayWrite("service", name);
+  const mayRelease = mayWrite && Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
   const [calls, problem] = [total(traffic?.Services ?? []), traffic?.Problems?.[0]];
   const open = traffic?.Services[0]?.Connections?.Open ?? 0;
   const counts = useMemo(() => {
@@ -68,7 +69,7 @@ export default function Service({ params: { name, tab } }) {
       ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
     <//>
     ${release?.InRules && html`<${Release} release=${release} />`}
-    ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Failures} problem=${problem} max=${5} /></section>`}
+    ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Cause} problem=${problem} /><${Failures} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
       ${() => (needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`)}
     <//>

@@ -1,7 +1,7 @@
 // @ts-check
 // The picture of the calls: a button for each service, over lines that the table has in words.
 
-import { html } from "../../lib/ui.js";
+import { html, useLayoutEffect, useRef, useState } from "../../lib/ui.js";
 import { edgeKey, figure, latency, OUTSIDE, Success, toneOf } from "../../parts/traffic.js";
 import { BOX, layout } from "./layout.js";
 
@@ -10,6 +10,20 @@ import { BOX, layout } from "./layout.js";
 /** More lines than these cannot be told apart. */
 const LINES_MAX = 40;
 
+/** A wide picture shrinks to fit, as long as its names stay legible. */
+const ZOOM_MIN = 0.72;
+
+/** The width of an element's content, as it changes. @param {{ current: HTMLElement | null }} element @param {boolean} isShown */
+function useWidth(element, isShown) {
+  const [width, setWidth] = useState(Infinity);
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(([{ contentRect }]) => requestAnimationFrame(() => setWidth(contentRect.width)));
+    if (element.current) observer.observe(element.current);
+    return () => observer.disconnect();
+  }, [isShown]);
+  return width;
+}
+
 /** The volume, and the ejections or else the latency. @param {Edge} calls */
 const details = ({ Rate, Ejected, P99Ms, Connections }) =>
   `${figure(Rate)}/s${Connections ? ` · ${Connections.Open} open` : ""}${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
@@ -17,14 +31,17 @@ const details = ({ Rate, Ejected, P99Ms, Connections }) =>
 /** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
 export function Graph({ edges, services, focus, choose }) {
   const between = edges.filter(({ Caller, Service }) => Caller !== Service);
+  const frame = useRef(/** @type {HTMLElement | null} */ (null));
+  const room = useWidth(frame, between.length > 0);
   if (!between.length) return null;
   const urgent = new Set(between.toSorted((a, b) => b.ErrorShare - a.ErrorShare || b.Rate - a.Rate).slice(0, LINES_MAX));
   const drawn = between.filter((edge) => urgent.has(edge));
   const { places, lines, width, height } = layout(drawn);
   const most = Math.max(1, ...drawn.map(({ Rate }) => Rate));
+  const zoom = String(Math.max(ZOOM_MIN, Math.min(1, (room - 1) / width)));
   return html`<figure class="card topology">
-    <div class="scroll">
-      <div class="graph" style=${{ width: `${width}px`, height: `${height}px` }}>
+    <div class="scroll" ref=${frame}>
+      <div class="graph" style=${{ width: `${width}px`, height: `${height}px`, zoom }}>
         <svg width=${width} height=${height} aria-hidden="true">
           <marker id="arrow" markerUnits="userSpaceOnUse" markerWidth="9" markerHeight="12" refX="1" refY="6" orient="auto-start-reverse"><path d="M0 0l9 6-9 6z" /></marker>
           ${drawn.map((edge, at) => {
@@ -38,7 +55,7 @@ export function Graph({ edges, services, focus, choose }) {
             const calls = services.find(({ Service }) => Service === name);
             const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
             return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
-            <strong>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
+            <strong title=${name}>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
             <small>${calls ? details(calls) : name === OUTSIDE ? "Callers that do not report" : "No calls reported"}</small>
           </button>`;
           })}

@@ -3,7 +3,7 @@
 use callboard_node::problems::{Area, Calls, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
-use crate::traffic_text::{HOW_TO_REPORT, unreported};
+use crate::traffic_text::{HOW_TO_REPORT, unreported, young_history};
 
 /// The share of failed calls that is not called healthy. Among enough calls, it is a problem.
 const DOUBTFUL_ERROR_SHARE: f64 = 0.01;
@@ -23,9 +23,30 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
         None => {}
     }
 
+    if let Some(seconds) = report.calls.as_ref().and_then(|calls| calls.young_seconds) {
+        findings.unseen(
+            Part::Calls,
+            young_history(seconds),
+            "look again in two minutes",
+        );
+    }
+
+    let is_named = |name: &str| service.is_some_and(|asked| asked.eq_ignore_ascii_case(name));
+    let told: Vec<_> = problems
+        .iter()
+        .filter(|it| it.caused_by.is_empty())
+        .map(|it| &it.service)
+        .collect();
     for problem in problems {
+        // Only the named service has its own line if the cause of its problem has one.
+        let is_elsewhere = !problem.caused_by.is_empty() && problem.caused_by != problem.service;
+        let is_told = is_elsewhere || told.contains(&&problem.caused_by);
+        if is_told && !(is_elsewhere && is_named(&problem.service)) {
+            continue;
+        }
+
         let text = format!("{}: {}", problem.subject, problem.text);
-        let is_asked = service.is_none_or(|name| name.eq_ignore_ascii_case(&problem.service));
+        let is_asked = service.is_none() || is_named(&problem.service);
         match problem.severity {
             Severity::Critical if is_asked => {
                 findings.failed(Part::Calls, text, problem.remedy.as_str());
@@ -56,7 +77,7 @@ fn coverage(findings: &mut Findings, calls: &Calls, service: Option<&str>, is_we
         Some(text) if is_well && !is_asked_missing => {
             // One or two failures raise no problem, even if they are all the calls that there were.
             if calls.error_share >= DOUBTFUL_ERROR_SHARE {
-                let text = format!("{text}: too few calls to judge");
+                let text = format!("{text}: too few or too brief failures for a problem");
                 findings.unseen(
                     Part::Calls,
                     text,

@@ -1,0 +1,126 @@
+//! What the registry knows about the time before a problem: a deployment, or a changed rule.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use callboard_cluster::acl::Access;
+use callboard_proto::ServiceName;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::config_entry::EntryKind;
+use callboard_proto::instance::STARTED_META;
+use callboard_registry::{Registry, Subject};
+
+use super::problem::{CallProblem, PrecedingChange};
+use super::verdict_checks::is_critical;
+use crate::change_log::{Change, ChangeLog, RowFilter, RowKind};
+
+/// How long before a problem a change is suspected, in seconds.
+const BEFORE_S: u64 = 120;
+/// The beginning of a problem is known only to a step of the history.
+const AFTER_S: u64 = 5;
+
+/// Finds the last change of a service just before its problem. `now_s` is in seconds since 1970.
+#[must_use]
+pub fn preceding_change(
+    problem: &CallProblem,
+    registry: &Registry,
+    log: &ChangeLog,
+    access: &Access,
+    now_s: u64,
+) -> Option<PrecedingChange> {
+    // What came before the first calls has not changed them.
+    let age_s = problem.age_seconds?;
+    let oldest_s = (age_s + BEFORE_S).min(problem.called_for_s.saturating_sub(AFTER_S));
+    let times = now_s.saturating_sub(oldest_s)..=(now_s + AFTER_S).saturating_sub(age_s);
+
+    let service = &problem.service;
+    let changes = changed_rule(service, registry, access, &times)
+        .into_iter()
+        .chain(deployment(service, registry, log, access, &times));
+    changes
+        .max_by_key(|(time_s, _)| *time_s)
+        .map(|(_, change)| change)
+}
+
+fn changed_rule(
+    service: &str,
+    registry: &Registry,
+    access: &Access,
+    times: &RangeInclusive<u64>,
+) -> Option<(u64, PrecedingChange)> {
+    let mut kinds = vec![
+        EntryKind::ServiceDefaults,
+        EntryKind::ServiceResolver,
+        EntryKind::ServiceSplitter,
+        EntryKind::ServiceRouter,
+    ];
+    if access.may(Resource::Intention, service, Level::Read) {
+        kinds.push(EntryKind::ServiceIntentions);
+    }
+
+    let written = kinds.into_iter().filter_map(|kind| {
+        let version = registry.versions(&Subject::config(kind, service)).pop()?;
+        Some((version.author.as_ref()?.time.as_secs(), kind))
+    });
+    let (time_s, kind) = written
+        .filter(|(time_s, _)| times.contains(time_s))
+        .max_by_key(|(time_s, _)| *time_s)?;
+    Some((
+        time_s,
+        PrecedingChange {
+            text: format!("a change of its {kind}"),
+            entry_kind: Some(kind.to_string()),
+        },
+    ))
+}
+
+fn deployment(
+    service: &str,
+    registry: &Registry,
+    log: &ChangeLog,
+    access: &Access,
+    times: &RangeInclusive<u64>,
+) -> Option<(u64, PrecedingChange)> {
+    let filter = RowFilter {
+        kinds: vec![RowKind::Instance],
+        service: service.to_owned(),
+        ..RowFilter::default()
+    };
+    // The id of a row is its time in microseconds.
+    let rows = log.list(&filter, times.start() * 1_000_000);
+    let row = rows.iter().rfind(|row| {
+        row.action == Change::Registered
+            && times.contains(&(row.id / 1_000_000))
+            && row.is_readable(access)
+    })?;
+
+    let instance = registry.instance(&row.node, row.instance.as_str())?;
+    let text = match instance.meta.get("version") {
+        Some(version) => format!("the deployment of version {version}"),
+        None => format!("the start of {} on {}", row.instance, row.node),
+    };
+    Some((
+        row.id / 1_000_000,
+        PrecedingChange {
+            text,
+            entry_kind: None,
+        },
+    ))
+}
+
+/// Whether a service has a usable instance whose process has run for some time, or does not tell.
+#[must_use]
+pub fn stays_up(registry: &Registry, service: &str, time: Duration, now_s: u64) -> bool {
+    let Ok(service) = ServiceName::parse(service) else {
+        return false;
+    };
+    registry.service(&service).any(|(node, instance)| {
+        let started = instance
+            .meta
+            .get(STARTED_META)
+            .and_then(|text| text.parse().ok());
+        let is_steady =
+            started.is_none_or(|started| now_s.saturating_sub(started) >= time.as_secs());
+        is_steady && !is_critical(registry, &node.name, &instance.id)
+    })
+}

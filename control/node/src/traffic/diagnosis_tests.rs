@@ -1,0 +1,245 @@
+//! Tests of the problems over simulated time.
+
+use std::time::{Duration, Instant};
+
+use callboard_proto::api::traffic::{RouteCalls, ServiceCalls, TrafficSummary};
+use serde_json::json;
+
+use super::{CallProblem, Selection, Traffic, name_statuses, report};
+
+struct World {
+    traffic: Traffic,
+    now: Instant,
+    random: fastrand::Rng,
+}
+
+/// A route with its calls a second, the share that fails, and its milliseconds.
+type Load = (&'static str, f64, f64, f64);
+
+impl World {
+    fn new(seed: u64) -> World {
+        World {
+            traffic: Traffic::default(),
+            now: Instant::now(),
+            random: fastrand::Rng::with_seed(seed),
+        }
+    }
+
+    fn binomial(&mut self, trials: u64, chance: f64) -> u64 {
+        (0..trials).filter(|_| self.random.f64() < chance).count() as u64
+    }
+
+    /// Reports five seconds of calls. A twentieth gets status 404, and times vary by a factor of 7.
+    fn call(&mut self, caller: &str, service: &str, loads: &[Load]) {
+        let mut calls = ServiceCalls::default();
+        calls.service = service.to_owned();
+        for &(route, rate, failing, ms) in loads {
+            let mut row = RouteCalls::default();
+            row.route = route.to_owned();
+            row.calls = self.binomial((10.0 * rate).ceil() as u64, 0.5);
+            row.errors = self.binomial(row.calls, failing);
+            row.not_found = self.binomial(row.calls - row.errors, 0.05);
+            row.typical_us = Some((1000.0 * ms * (2.0 * self.random.f64() - 1.0).exp()) as u32);
+            calls.calls += row.calls;
+            calls.errors += row.errors;
+            calls.routes.push(row);
+        }
+
+        let mut summary = TrafficSummary::default();
+        summary.caller = caller.to_owned();
+        summary.process = service.to_owned();
+        summary.period_ms = 5000;
+        summary.services.push(calls);
+        self.traffic.put(summary, |_| true, self.now);
+    }
+
+    /// Returns the problems for a reader who may not see `hidden`, and lets five seconds pass.
+    fn look(&mut self, hidden: &str) -> Vec<CallProblem> {
+        let table = self.traffic.at(self.now);
+        let report = report(
+            &table,
+            Selection::default(),
+            self.now,
+            |_, name| name != hidden,
+            |_, _| false,
+        );
+        self.now += Duration::from_secs(5);
+        report.problems.unwrap()
+    }
+
+    /// The severity after each of some steps, as `.`, `w` or `C`.
+    fn severities(&mut self, steps: usize, loads: &[Load]) -> String {
+        let mut text = String::new();
+        for _ in 0..steps {
+            self.call("web", "api", loads);
+            text.push(match self.look("").first() {
+                None => '.',
+                Some(problem) if problem.critical => 'C',
+                Some(_) => 'w',
+            });
+        }
+        text
+    }
+
+    fn live(&mut self, process: &str, exit_code: Option<i32>) {
+        let life = json!({"Host": "h1", "Watched": true, "Exit": exit_code.map(|code| json!({"Code": code}))});
+        let summary =
+            json!({"Caller": "worker", "Process": process, "PeriodMs": 5000, "Life": life});
+        self.traffic
+            .put(serde_json::from_value(summary).unwrap(), |_| true, self.now);
+    }
+
+    /// Lets steps pass in which some processes report, and returns how many are missed then.
+    fn missed_after(&mut self, steps: usize, running: &[&str]) -> usize {
+        for _ in 0..steps {
+            for process in running {
+                self.live(process, None);
+            }
+            self.look("");
+        }
+        self.traffic
+            .processes(self.now)
+            .iter()
+            .filter(|it| it.missing_seconds.is_some())
+            .count()
+    }
+}
+
+#[test]
+fn a_healthy_day_has_no_critical_problem_and_at_most_one_warning() {
+    const STEPS: u32 = 24 * 720;
+
+    let mut world = World::new(1);
+    let mut day = String::new();
+    for step in 0..STEPS {
+        // From one call in five seconds at night to 40 a second at noon, which triples the times.
+        let load = (std::f64::consts::PI * f64::from(step) / f64::from(STEPS))
+            .sin()
+            .powi(4);
+        let rate = 0.2 + 40.0 * load;
+        // Once an hour, a hiccup fails more calls and makes the others ten times slower.
+        let (failing, slowdown) = if step % 720 == 300 {
+            (0.04, 10.0)
+        } else {
+            (0.002, 1.0 + 2.0 * load)
+        };
+        day += &world.severities(
+            1,
+            &[
+                ("GET /", rate, failing, 20.0 * slowdown),
+                ("POST /order", rate / 40.0, 0.01, 200.0 * slowdown),
+            ],
+        );
+    }
+    assert_eq!(day.find('C'), None);
+    assert!(
+        day.matches(".w").count() <= 1,
+        "{}",
+        day.matches(".w").count()
+    );
+}
+
+#[test]
+fn a_problem_begins_by_its_loudness_holds_and_ends() {
+    let well = [("GET /", 12.0, 0.0, 10.0), ("POST /order", 0.3, 0.0, 10.0)];
+    for (bad, steps_max) in [
+        ([("GET /", 12.0, 1.0, 10.0), well[1]], 0),
+        ([("GET /", 12.0, 0.1, 10.0), well[1]], 12),
+        ([well[0], ("POST /order", 0.3, 1.0, 10.0)], 12),
+        ([("GET /", 12.0, 0.0, 1000.0), well[1]], 4),
+    ] {
+        for seed in 0..10 {
+            let mut world = World::new(seed);
+            world.severities(200, &well);
+
+            let during = world.severities(120, &bad);
+            assert!(
+                during[steps_max..].chars().all(|it| it == 'C'),
+                "{bad:?} {during}"
+            );
+            let after = world.severities(16, &well);
+            assert!(
+                after.ends_with("...") && !after.contains(".C"),
+                "{bad:?} {after}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_deepest_readable_service_comes_first_and_a_circle_ends() {
+    let mut world = World::new(1);
+    for (caller, service, failing) in [
+        ("edge", "a", 1.0),
+        ("a", "b", 1.0),
+        ("a", "cache", 0.0),
+        ("b", "c", 1.0),
+        ("c", "a", 1.0),
+    ] {
+        world.call(caller, service, &[("GET /", 10.0, failing, 5.0)]);
+    }
+
+    for (hidden, expected) in [
+        ("", "c, so b and a suffer; a, because of c; b, because of c"),
+        ("c", "b, so a suffers; a, because of b"),
+    ] {
+        let told: Vec<_> = world
+            .look(hidden)
+            .iter()
+            .map(|it| it.service.clone() + &it.relation())
+            .collect();
+        assert_eq!(told.join("; "), expected);
+    }
+}
+
+#[test]
+fn a_process_is_missed_unless_it_stops_is_replaced_or_has_no_leader() {
+    let mut world = World::new(1);
+    assert_eq!(world.missed_after(10, &["a", "b", "c"]), 0);
+    world.live("c", Some(0));
+    assert_eq!(world.missed_after(3, &["a"]), 1);
+    assert_eq!(world.missed_after(1, &["a", "d"]), 0);
+
+    world.now += Duration::from_secs(60);
+    assert_eq!(world.missed_after(1, &[]), 0);
+    assert_eq!(world.missed_after(3, &[]), 2);
+
+    world.traffic.in_term(2);
+    world.call("web", "api", &[]);
+    assert_eq!(world.missed_after(3, &[]), 0);
+    assert_eq!(world.traffic.young_seconds(world.now), Some(15));
+}
+
+#[test]
+fn a_crash_loop_ends_when_a_process_stays_up() {
+    let mut world = World::new(1);
+    let is_looping = |world: &World| world.traffic.crashes(|_, _| false, world.now)[0].looping;
+    for (process, expected) in [("a", false), ("b", false), ("c", true)] {
+        world.live(process, Some(2));
+        world.look("");
+        assert_eq!(is_looping(&world), expected);
+    }
+
+    world.missed_after(30, &[]);
+    assert!(is_looping(&world));
+    world.missed_after(7, &["d"]);
+    assert!(!is_looping(&world));
+}
+
+#[test]
+fn a_call_that_is_yet_to_fail_is_no_success_and_a_status_of_grpc_has_its_name() {
+    let mut world = World::new(1);
+    let calls = json!({"Service": "db", "Calls": 50, "Ended": 39, "Errors": 39,
+        "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 50, "Errors": 39}],
+        "Failures": [{"Cause": "gRPC status 14", "Calls": 39}]});
+    let summary = json!({"Caller": "web", "Process": "p", "PeriodMs": 5000, "Services": [calls]});
+    let mut summary = serde_json::from_value(summary).unwrap();
+    name_statuses(&mut summary);
+    world.traffic.put(summary, |_| true, world.now);
+
+    assert_eq!(
+        world.look("")[0].sentence(),
+        "100% of calls fail (39 of 39); db-1 on n1: 39 of 39 calls failed; cause: gRPC status 14 \
+         UNAVAILABLE (39)"
+    );
+}

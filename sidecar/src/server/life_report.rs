@@ -1,0 +1,58 @@
+//! Tells the registry what its catalog cannot show: that an edge or a worker runs, and how an
+//! application has ended.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::sync::{Arc, OnceLock};
+
+use callboard::Client;
+use callboard_proto::api::traffic::ProcessExit;
+
+use super::lifecycle::Lifecycle;
+use crate::config::Config;
+use crate::error::Error;
+use crate::upstreams::directory::Directory;
+
+pub(super) struct LifeReport {
+    /// None if there is nothing to report, or no registry.
+    client: Option<Client>,
+    is_watched: bool,
+    application_exit: Arc<OnceLock<ExitStatus>>,
+}
+
+impl LifeReport {
+    pub(super) fn begin(
+        config: &Config,
+        lifecycle: &Lifecycle,
+        directory: &Directory,
+    ) -> Result<LifeReport, Error> {
+        let client = directory.local_client().map_err(Error::Client)?;
+        let client = client.filter(|_| config.name().is_some());
+
+        let is_worker = config.caller.is_some() && lifecycle.before_close.is_some();
+        let is_watched = is_worker || config.edge.is_some();
+        if is_watched && let Some(client) = &client {
+            client.report_presence();
+        }
+        Ok(LifeReport {
+            client,
+            is_watched,
+            application_exit: Arc::clone(&lifecycle.application_exit),
+        })
+    }
+
+    /// Call it just before the clients shut down, which sends their last summaries.
+    pub(super) fn end(&self) {
+        let mut exit = ProcessExit::default();
+        if let Some(status) = self.application_exit.get() {
+            exit.code = status.code().unwrap_or_default();
+            exit.signal = status.signal();
+        }
+
+        if let Some(client) = &self.client
+            && (self.is_watched || exit.is_crash())
+        {
+            client.report_exit(exit);
+        }
+    }
+}
