@@ -93,15 +93,16 @@ async fn an_inbound_port_reports_the_calls_that_no_sidecar_reports() {
     };
     until(async || has_routes(called(&registry), 2) && has_routes(served(&registry), 2)).await;
 
+    // So few calls prove no route.
     let called = called(&registry).pop().unwrap();
     assert_eq!(
         (called.marked, &*called.routes[0].route),
-        (true, "GET /orders/*")
+        (true, "GET /*/*")
     );
     let served = served(&registry);
     assert_eq!(calls(&served), 2, "{served:#?}");
     let last = served.last().unwrap();
-    assert_eq!(last.routes[0].route, "GET /users/*");
+    assert_eq!(last.routes[0].route, "GET /*/*");
     let sample = &called.samples[0];
     assert_eq!(
         (&last.endpoints[0].id, &last.endpoints[0].node),
@@ -120,7 +121,7 @@ async fn an_inbound_port_says_that_its_application_is_not_reachable() {
 
     let failures = || served(&registry).into_iter().flat_map(|row| row.failures);
     until(async || failures().count() > 0).await;
-    let expected = FailureCount::new(FailureCount::UNREACHABLE.into(), "GET /cart".into(), 1);
+    let expected = FailureCount::new(FailureCount::UNREACHABLE.into(), "GET /*".into(), 1);
     assert_eq!(failures().collect::<Vec<_>>(), [expected]);
 }
 

@@ -165,7 +165,7 @@ fn a_slow_route_leads_to_one_request() {
     let stage = Stage::guarded(folder.path(), free_port());
     let application = stage.listen(|stream| async {
         let respond = hyper::service::service_fn(|request: http::Request<_>| async move {
-            if request.uri().path().starts_with("/reports/") {
+            if request.uri().path().starts_with("/reports/1") {
                 tokio::time::sleep(Duration::from_millis(1100)).await;
             }
             http::Response::builder().body(String::new())
@@ -178,6 +178,14 @@ fn a_slow_route_leads_to_one_request() {
     let sidecar = calling(&stage, "front", &["web=0"]);
 
     let mut connection = Connection::open(sidecar.port("web")).unwrap();
+    // Five quick calls prove the route, so that every slow one has its name.
+    for _ in 0..5 {
+        connection
+            .send(b"GET /reports/0 HTTP/1.1\r\nHost: web\r\n\r\n")
+            .unwrap();
+        assert_eq!(connection.reply("GET").unwrap().status, 200);
+    }
+
     let mut id = 1000;
     let mut call = || {
         for route in ["users", "users", "reports"] {

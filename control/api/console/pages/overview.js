@@ -118,6 +118,9 @@ function Attention({ judged, traffic }) {
   </section>`;
 }
 
+/** The kinds that also speak for the failing calls to their service. */
+const OUTAGES = ["calls", "service_down", "crash_loop"];
+
 /** The tab of a service at which the next step begins. @type {Record<string, string>} */
 const TABS = { calls: "/calls", check: "/checks", service_down: "/checks" };
 
@@ -126,7 +129,7 @@ function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Headline, Remedy, 
   // The catalog has no page of an edge or a worker.
   const ofService = ["edge", "vanished"].includes(Kind) ? link`topology` + url`?service=${Service}` : link`services/${Service}`;
   const href = Service ? ofService : Node ? link`nodes/${Node}` : link`cluster`;
-  const details = Kind === "calls" ? calls?.find((problem) => problem.Service === Service) : undefined;
+  const details = OUTAGES.includes(Kind) ? calls?.find((problem) => problem.Service === Service) : undefined;
   const tab = details?.PrecededBy?.EntryKind ? "/history" : (Service && TABS[Kind]) || "";
   return html`<li data-kind=${Kind}>
     <${StatusBadge} status=${Kind === "maintenance" ? Kind : Severity} />

@@ -145,18 +145,38 @@ impl<'a> Diagnosis<'a> {
             return None;
         }
 
-        let name = ports::split(service).0;
-        let pairs = self
-            .history
-            .pairs
-            .range((name.to_string(), String::new())..);
-        let suspects = pairs
-            .take_while(|((caller, _), _)| *caller == *name)
-            .filter(|((caller, called), _)| {
-                !passed.contains(called.as_str()) && (self.is_readable)(caller, called)
-            })
-            .filter_map(|((caller, called), pair)| Suspect::of(caller, called, pair, finding));
+        let suspects = self
+            .dependencies(service)
+            .filter(|(_, called, _)| !passed.contains(called))
+            .filter_map(|(caller, called, pair)| Suspect::of(caller, called, pair, finding));
         suspects.max_by_key(|it| (!it.is_guess, it.finding.harmed() as u64))
+    }
+
+    /// The cause to which the failed calls of a service lead, although they are too few for a case.
+    pub(super) fn cause_of_few(&self, service: &str) -> Option<&'a str> {
+        let recent = self.now.step.saturating_sub(SKEW)..=self.now.step;
+        let mut passed = BTreeSet::from([service]);
+        let mut caller = service;
+        loop {
+            let (_, called, _) = self.dependencies(caller).find(|(_, called, pair)| {
+                !passed.contains(called) && pair.total.sum(&recent).lost() > 0.0
+            })?;
+            if self.cases.contains_key(called) {
+                return Some(self.chain(called).root);
+            }
+            passed.insert(called);
+            caller = called;
+        }
+    }
+
+    /// The readable calls that a service makes, each with its caller and the called service.
+    fn dependencies(&self, service: &str) -> impl Iterator<Item = (&'a str, &'a str, &'a Pair)> {
+        let name = ports::split(service).0.to_string();
+        let pairs = self.history.pairs.range((name.clone(), String::new())..);
+        pairs
+            .map(|((caller, called), pair)| (caller.as_str(), called.as_str(), &**pair))
+            .take_while(move |(caller, ..)| *caller == name)
+            .filter(|(caller, called, _)| (self.is_readable)(caller, called))
     }
 
     /// Whether most failed calls were stopped by a rule, and so never depended on anything.
@@ -195,10 +215,34 @@ impl<'a> Suspect<'a> {
         pair: &Pair,
         effect: &Finding<'_>,
     ) -> Option<Suspect<'a>> {
-        let span = *effect.span.start()..=effect.span.end() + SKEW;
+        let (first, last) = effect.span.clone().into_inner();
+        let within = |first: Step, share: f32| {
+            Suspect::within(caller, service, pair, effect, first..=last + SKEW, share)
+        };
+
+        // The summaries of the newest step may be yet to come. At the beginning of a problem, the
+        // step before it has only a few of the bad calls.
+        let is_beginning = last <= effect.episode.since + 1;
+        let share = if is_beginning {
+            EXPLAINED / 10.0
+        } else {
+            EXPLAINED
+        };
+        within(first, EXPLAINED).or_else(|| within(first.saturating_sub(1), share))
+    }
+
+    /// The calls of `span` must account for `share` of the effect.
+    fn within(
+        caller: &'a str,
+        service: &'a str,
+        pair: &Pair,
+        effect: &Finding<'_>,
+        span: Span,
+        share: f32,
+    ) -> Option<Suspect<'a>> {
         let present = pair.total.sum(&span);
         let usual = pair.total.before(effect.episode.since.saturating_sub(1));
-        let explains = |harmed: f32| harmed > 0.0 && harmed >= EXPLAINED * effect.harmed();
+        let explains = |harmed: f32| harmed > 0.0 && harmed >= share * effect.harmed();
         let is_new =
             |now: f32, before: f32| now / present.calls > 2.0 * before / usual.calls.max(1.0);
 

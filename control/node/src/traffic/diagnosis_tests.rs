@@ -150,7 +150,8 @@ fn a_problem_begins_by_its_loudness_holds_and_ends() {
     ] {
         for seed in 0..10 {
             let mut world = World::new(seed);
-            world.severities(200, &well);
+            // The longer it was well, the later a slowness becomes usual.
+            world.severities(360, &well);
 
             let during = world.severities(120, &bad);
             assert!(
@@ -242,4 +243,15 @@ fn a_call_that_is_yet_to_fail_is_no_success_and_a_status_of_grpc_has_its_name() 
         "100% of calls fail (39 of 39); db-1 on n1: 39 of 39 calls failed; cause: gRPC status 14 \
          UNAVAILABLE (39)"
     );
+}
+
+#[test]
+fn a_cause_stays_while_its_next_summary_is_awaited() {
+    let mut world = World::new(1);
+    world.call("edge", "web", &[("GET /", 20.0, 0.4, 10.0)]);
+    world.call("web", "api", &[("GET /", 20.0, 0.2, 10.0)]);
+    assert_eq!(world.look("")[0].affects, ["web"]);
+
+    world.call("edge", "web", &[("GET /", 20.0, 1.0, 10.0)]);
+    assert_eq!(world.look("")[0].affects, ["web"]);
 }

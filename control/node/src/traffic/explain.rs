@@ -111,6 +111,12 @@ pub(super) fn link(problems: &mut [CallProblem], diagnosis: &Diagnosis<'_>) {
         problem.uncertain = chain.is_guess;
         problem.caused_by = (chain.length > 0).then(|| chain.root.to_owned());
 
+        // Callers eject an instance after fewer failures than a case needs.
+        if problem.symptom.is_none() && !problem.has_healthy_instance {
+            problem.caused_by = diagnosis.cause_of_few(&problem.service).map(str::to_owned);
+            problem.uncertain = problem.caused_by.is_some();
+        }
+
         let mut affected = effects.remove(problem.service.as_str()).unwrap_or_default();
         affected.sort_by_key(|(chain, ..)| chain.length);
         for (chain, service, case) in affected {

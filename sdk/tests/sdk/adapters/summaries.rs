@@ -182,13 +182,11 @@ async fn a_call_is_reported_by_its_caller_or_else_by_its_server() {
 
     let called = reported(&registry, Rows::Called, 3).await;
     assert!(called.iter().all(|row| row.marked), "{called:#?}");
-    assert_eq!(routes(&called), ["GET /status/*"]);
+    // Three calls prove no route. The server knows its routes from its router.
+    assert_eq!(routes(&called), ["GET /*/*"]);
     assert_eq!(
         bad_calls(&called),
-        [
-            "GET /status/*: status 404 x1",
-            "GET /status/*: status 500 x1"
-        ]
+        ["GET /*/*: status 404 x1", "GET /*/*: status 500 x1"]
     );
 
     let served = reported(&registry, Rows::ServedFor(None), 3).await;
@@ -237,7 +235,7 @@ async fn a_server_in_the_mesh_reports_whom_it_refuses_and_why() {
         (None, FailureCount::PLAINTEXT),
     ] {
         let rows = reported(&registry, Rows::ServedFor(caller), 1).await;
-        let expected = FailureCount::new(cause.into(), "GET /users/*".into(), 1);
+        let expected = FailureCount::new(cause.into(), "GET /*/*".into(), 1);
         assert_eq!(rows.last().unwrap().failures, [expected]);
         assert_eq!(rows.iter().map(|row| row.calls).sum::<u64>(), 1);
     }

@@ -3,8 +3,8 @@
 // own in each column that it passes, and each column is ordered by the places of its callers. Rates do not count, so nothing moves.
 
 /** The size of a service, in pixels. */
-export const BOX = { width: 188, height: 72 };
-const GAP = { x: 44, y: 20 };
+export const BOX = { width: 224, height: 72 };
+const GAP = { x: 40, y: 20 };
 
 /** @typedef {{ column: number, height: number, before: Place[], x: number, y: number }} Place `y` is the middle */
 
