@@ -257,8 +257,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets whether traffic summaries include the latency of [`crate::Client::http`]. Off by
-    /// default, because each call then reads the clock once more.
+    /// Sets whether traffic summaries include the time of whole calls of [`crate::Client::http`].
+    /// Only control nodes of earlier releases need it for their percentiles. Off by default, because
+    /// each call then reads the clock once more.
     pub fn time_calls(mut self, on: bool) -> Self {
         self.time_calls = on;
         self

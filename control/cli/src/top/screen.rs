@@ -312,9 +312,9 @@ fn add_rejections(rows: &mut [Vec<Cell>], shares: &[f64]) {
     if shares.iter().all(|share| *share == 0.0) {
         return;
     }
-    rows[0].extend(heading(&["    4XX"]));
+    rows[0].extend(heading(&["4XX"]));
     for (row, share) in rows[1..].iter_mut().zip(shares) {
-        row.push(right(Tone::Plain, &format!("{}%", number(100.0 * share))));
+        row.push(format!("{}%", number(100.0 * share)).into());
     }
 }
 

@@ -9,7 +9,8 @@ use super::episode::{Episode, Moment};
 use super::history::{History, Pair};
 use super::rows::OUTSIDE;
 use super::series::{PRESENT, Span, Step, Usual};
-use super::symptom::{CallsOf, Finding, Symptom, USUAL_CALLS, examine, is_slower};
+use super::symptom::{CallsOf, Finding, Symptom, examine, is_slower};
+use super::tally::USUAL_CALLS;
 
 /// A dependency explains a service if it has harmed this many calls for each harmed call to it.
 const EXPLAINED: f32 = 0.25;

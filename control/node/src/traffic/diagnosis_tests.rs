@@ -150,10 +150,9 @@ fn a_problem_begins_by_its_loudness_holds_and_ends() {
     ] {
         for seed in 0..10 {
             let mut world = World::new(seed);
-            // The longer it was well, the later a slowness becomes usual.
-            world.severities(360, &well);
+            world.severities(200, &well);
 
-            let during = world.severities(120, &bad);
+            let during = world.severities(360, &bad);
             assert!(
                 during[steps_max..].chars().all(|it| it == 'C'),
                 "{bad:?} {during}"

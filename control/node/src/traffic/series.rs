@@ -17,6 +17,8 @@ pub(super) const STEP_S: u32 = 5;
 pub(super) const PRESENT: Step = 6;
 /// The steps after which a call counts only a third: half an hour.
 const MEMORY: f32 = 360.0;
+/// The weight of a bad step in the memory, so that an incident takes hours to become usual.
+const BAD_STEP_WEIGHT: f32 = 0.05;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Series {
@@ -79,15 +81,10 @@ impl Series {
 
     /// Moves the steps before `first` into the memory. Returns whether any is left.
     pub(super) fn keep_from(&mut self, first: Step) -> bool {
-        while let Some(&(step, mut tally)) = self.steps.front().filter(|(step, _)| *step < first) {
+        while let Some(&(step, tally)) = self.steps.front().filter(|(step, _)| *step < first) {
             self.steps.pop_front();
             let passed = self.steps.front().map_or(1, |(next, _)| next - step) as f32;
-            let fading = (-passed / MEMORY).exp();
-            tally.add_share(&self.earlier.tally, fading);
-            self.earlier = Usual {
-                tally,
-                steps: fading * self.earlier.steps + passed,
-            };
+            self.earlier.remember(&tally, passed);
         }
         if self.steps.capacity() > 2 * self.steps.len() {
             self.steps.shrink_to_fit();
@@ -128,6 +125,23 @@ impl Series {
             + self.steps.capacity() * size_of::<(Step, Tally)>()
             + self.latencies.capacity() * size_of::<(Step, Histogram)>()
             + histograms
+    }
+}
+
+impl Usual {
+    /// Adds the calls of some `steps`, and lets the earlier ones fade.
+    fn remember(&mut self, calls: &Tally, steps: f32) {
+        let weight = if calls.is_worse_than(&self.tally) {
+            BAD_STEP_WEIGHT
+        } else {
+            1.0
+        };
+        let fading = (-weight * steps / MEMORY).exp();
+
+        let earlier = std::mem::take(&mut self.tally);
+        self.tally.add_share(&earlier, fading);
+        self.tally.add_share(calls, weight);
+        self.steps = fading * self.steps + weight * steps;
     }
 }
 

@@ -6,10 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::episode::{self, Episode, Moment, Sample, Threshold};
 use super::history::Pair;
 use super::series::{Series, Span, Usual};
-use super::tally::Tally;
+use super::tally::{SLOWER, Tally, USUAL_CALLS};
 
-/// The good calls that tell what is usual.
-pub(super) const USUAL_CALLS: f32 = 20.0;
 /// Calls that usually take longer may be long polls, whose time says nothing.
 const QUICK_MS: f32 = 1000.0;
 
@@ -223,7 +221,7 @@ fn timed(step: &Tally, is_slow: bool) -> Sample {
 }
 
 pub(super) fn is_slower(present: &Tally, usual: &Tally) -> bool {
-    is_slower_by(present, usual, 5.0, 100.0)
+    is_slower_by(present, usual, SLOWER, 100.0)
 }
 
 fn is_slower_by(present: &Tally, usual: &Tally, factor: f32, added_ms: f32) -> bool {

@@ -4,6 +4,11 @@ use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
 
 use super::counts::Counts;
 
+/// The good calls that tell what is usual.
+pub(super) const USUAL_CALLS: f32 = 20.0;
+/// The factor from which calls count as slower than usual.
+pub(super) const SLOWER: f32 = 5.0;
+
 /// Numbers of calls. They have fractions, because old calls fade.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
@@ -112,6 +117,15 @@ impl Tally {
     /// The geometric mean of the good responses, which a few slow ones do not distort.
     pub(super) fn typical_ms(&self) -> Option<f32> {
         (self.timed > 0.0).then(|| (self.logarithms / self.timed).exp())
+    }
+
+    /// Whether responses have become far slower than the `usual` ones, or no good one has come.
+    pub(super) fn is_worse_than(&self, usual: &Tally) -> bool {
+        match (self.typical_ms(), usual.typical_ms()) {
+            _ if usual.timed < USUAL_CALLS => false,
+            (Some(present_ms), Some(usual_ms)) => present_ms > SLOWER * usual_ms,
+            _ => self.hanging + self.silences + self.rejected > 0.0,
+        }
     }
 
     pub(super) fn counts(&self) -> Counts {
