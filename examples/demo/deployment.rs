@@ -94,11 +94,9 @@ impl Deployment {
         let upstream = address(&addresses["upstreams"][SERVICE])?;
 
         // The control node's web console shows this client's traffic under the name `by-sdk`.
-        // `time_calls` adds the latencies.
         let client = Client::builder()
             .server(&control)
             .caller("by-sdk")
-            .time_calls(true)
             .build()?;
         let mut watch = client.watch(SERVICE)?;
 
