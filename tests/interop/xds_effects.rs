@@ -419,7 +419,7 @@ fn envoy_hashes_by_each_source() {
             json!({"TTL": "60s", "Path": "/p"}),
             "\"; Max-Age=60; Path=/p",
         ),
-        (json!({"Session": true}), "\""),
+        (json!({"Session": true}), "\"; Path=/"),
     ] {
         write(
             json!([{"Field": "cookie", "FieldValue": "id", "CookieConfig": cookie}]),

@@ -34,7 +34,7 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
     let is_named = |name: &str| service.is_some_and(|asked| asked.eq_ignore_ascii_case(name));
     let told: Vec<_> = problems
         .iter()
-        .filter(|it| it.caused_by.is_empty())
+        .filter(|it| it.caused_by.is_empty() && !it.service.is_empty())
         .map(|it| &it.service)
         .collect();
     for problem in problems {
