@@ -94,5 +94,6 @@ until systemd=$(pgrep --parent $nspawn --exact systemd) && inside systemctl --qu
   sleep 0.1
 done </dev/null
 
-# At a reboot, systemd ends the shell after the units.
-inside bash -e
+# At a reboot, systemd ends the shell after the units, and first stops it with SIGSTOP. As its parent, nsenter would
+# then stop itself for good.
+inside --no-fork sh -c 'bash -e; exit'
