@@ -13,7 +13,7 @@ mod route;
 pub use failure_log::FailureLog;
 pub use failures::{FAILURES_MAX, FailureCount};
 pub use process::{ProcessExit, ProcessLife};
-pub use route::{CallRoute, FAILURE_TEXT_MAX};
+pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
 use serde::{Deserialize, Serialize};
 
 use crate::json::null_as_empty;
@@ -32,6 +32,10 @@ pub const SUMMARY_ROUTES_MAX: usize = 128;
 pub const SAMPLES_MAX: usize = 32;
 /// The maximum number of rows of `BadCalls` in a summary, of all its endpoints together.
 pub const BAD_CALL_ROWS_MAX: usize = 128;
+/// The maximum number of rows of `Routes` in a summary, of all its endpoints together.
+pub const ENDPOINT_ROUTES_MAX: usize = 256;
+/// The time without a response after which a call is overdue, in milliseconds.
+pub const OVERDUE_MS: u32 = 5_000;
 /// The maximum number of certificates of an edge in a summary, and that of its faults.
 pub const EDGE_ROWS_MAX: usize = 8;
 /// The maximum length of a name or a fault of an edge, in bytes.
@@ -381,8 +385,8 @@ pub struct EndpointCalls {
     /// with status 404. Missing if it is the sum of `Errors` and `Unanswered`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bad: Option<u64>,
-    /// The attempts that failed, got no response or got a status of 4xx, by cause and route; at
-    /// most 12 rows, and 128 in a summary. A release compares its versions by them.
+    /// The attempts that failed, got no response or got a status of 3xx or 4xx, by cause and route;
+    /// at most 12 rows, and 128 in a summary. A release compares its versions by them.
     #[serde(
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "null_as_empty"
@@ -398,6 +402,30 @@ pub struct EndpointCalls {
     /// Why the process has ejected it, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejected: Option<EjectionCause>,
+    /// Its times by route, if the last receipt has asked for them; at most 256 rows in a summary.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub routes: Vec<RouteTimes>,
+}
+
+/// How long the calls to one route of one endpoint have taken.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct RouteTimes {
+    /// The route.
+    pub route: String,
+    /// The successful attempts, without redirects and statuses of 4xx.
+    pub successes: u64,
+    /// The geometric mean of their times, in microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_us: Option<u32>,
+    /// The attempts that have waited for 5 s, and still do. Each is reported once.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub overdue: u64,
 }
 
 /// Why an endpoint is ejected.
@@ -434,4 +462,24 @@ pub struct TrafficReceipt {
     pub detailed: bool,
     /// Whether it also knows latencies, classes of status, waits and the lives of processes.
     pub diagnoses: bool,
+    /// The services of the summary whose versions a release compares.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub compared: Vec<ComparedService>,
+}
+
+/// A service whose versions a release compares, for which it needs the `Routes` of the endpoints.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct ComparedService {
+    /// Its name, as the summary has it.
+    pub service: String,
+    /// The routes that are meant to change. A status such as 404 on them is no reason to avoid an
+    /// instance.
+    #[serde(deserialize_with = "null_as_empty")]
+    pub changed_routes: Vec<String>,
 }

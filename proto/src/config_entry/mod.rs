@@ -44,7 +44,9 @@ pub use load_balancer::{
     CookieConfig, HashPolicy, LeastRequestConfig, LoadBalancer, POLICIES, RingHashConfig,
 };
 pub use pattern::check_pattern;
-pub use resolver::{Failover, FailoverPolicy, FailoverTarget, Redirect, ServiceResolver, Subset};
+pub use resolver::{
+    Failover, FailoverPolicy, FailoverTarget, RELEASE_SUBSETS, Redirect, ServiceResolver, Subset,
+};
 pub use router::{
     HeaderMatch, HttpMatch, QueryMatch, RETRY_ON, Route, RouteDestination, RouteMatch,
     ServiceRouter,

@@ -11,6 +11,10 @@ use crate::duration::GoDuration;
 use crate::filter::Filter;
 use crate::json::null_as_empty;
 
+/// The subsets of the old and the new version in the resolver that a release derives. Within a
+/// subset of the user, they follow its name.
+pub const RELEASE_SUBSETS: [&str; 2] = ["release-old", "release-new"];
+
 /// How a service name is resolved to instances.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -58,4 +58,16 @@ impl CallStatus {
         let http = number("status ").map(CallStatus::Http);
         http.or_else(|| number("gRPC status ").map(CallStatus::Grpc))
     }
+
+    /// Whether the response may be the right one, such as status 404. A balancer holds it against
+    /// an endpoint only if its peers do not have it.
+    #[must_use]
+    pub fn is_doubtful(self) -> bool {
+        match self {
+            CallStatus::Http(status) => status < 500,
+            // All but UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and
+            // DATA_LOSS.
+            CallStatus::Grpc(status) => !matches!(status, 2 | 4 | 8 | 13..=15),
+        }
+    }
 }

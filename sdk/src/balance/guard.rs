@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::endpoint::{
     CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Failure, OpenConnection,
-    Outcome,
+    Outcome, PendingCall,
 };
 use crate::error::Rejection;
 use crate::snapshot::Member;
@@ -28,6 +28,8 @@ use crate::snapshot::Member;
 pub struct PickGuard {
     member: Arc<Member>,
     progress: Progress,
+    /// Shows a release that the call still waits.
+    pending: Option<Arc<PendingCall>>,
     pub(crate) label: CallLabel,
     /// Whether a call is known to have begun. An application does not say so.
     is_used: bool,
@@ -66,6 +68,7 @@ impl PickGuard {
         Self {
             member,
             progress: Progress::Waiting { begun_us },
+            pending: None,
             label: CallLabel::default(),
             is_used: false,
             is_superseded: None,
@@ -79,6 +82,7 @@ impl PickGuard {
     pub(crate) fn begin_call(&mut self, record: CallRecord) {
         self.is_used = true;
         self.label.record = record;
+        self.pending = self.stats().pending(&record);
     }
 
     /// Tells a listener about the outcomes from now on.
@@ -139,6 +143,7 @@ impl PickGuard {
         let took_us = elapsed_us(begun_us, now_us).saturating_sub(ago_us);
         self.stats().time_head(took_us, now_us);
         self.progress = Progress::Answered { took_us };
+        self.pending = None;
     }
 
     /// Records the outcome of the call at once, and its duration. A streaming call may record its
@@ -202,6 +207,7 @@ impl PickGuard {
         if let Progress::Waiting { begun_us } = self.progress {
             self.stats().response_times().stop_waiting(begun_us);
             self.progress = Progress::NotWaiting;
+            self.pending = None;
         }
     }
 
@@ -215,6 +221,7 @@ impl PickGuard {
     /// is only a lower bound of the latency.
     #[inline]
     fn record_duration(&mut self, is_response: bool) {
+        self.pending = None;
         let (took_us, now_us) = match std::mem::replace(&mut self.progress, Progress::Recorded) {
             Progress::Waiting { begun_us } => {
                 self.stats().response_times().stop_waiting(begun_us);

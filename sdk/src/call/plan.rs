@@ -213,6 +213,7 @@ impl<'a> CallPlan<'a> {
             self.limits = self.limits.with_timeout(timeout);
         }
 
+        self.record.is_old_asset = chosen.is_old_asset;
         self.chosen = Some((resolved, chosen));
     }
 
@@ -361,5 +362,8 @@ fn choose<'a>(rules: &'a ResolvedRules, subject: &Subject<'_>, hash: Option<u64>
             source: *source,
         },
     };
-    rules.choose(&call, hash, rules.next_turn())
+    let visitor = subject
+        .head()
+        .and_then(|head| head.extensions.get().copied());
+    rules.choose_for(&call, hash, visitor, rules.next_turn())
 }

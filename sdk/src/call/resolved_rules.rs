@@ -16,7 +16,7 @@ use crate::balance::{
 };
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::route::{Action, Algorithm, CallView, Chosen, Rules, Subset, Target};
+use crate::route::{Action, Algorithm, CallView, Chosen, Rules, Subset, Target, Visitor};
 use crate::watch::Watch;
 
 /// Watches a service by name.
@@ -171,6 +171,10 @@ impl ResolvedRules {
     /// Takes over the reduced shares of the targets that earlier rules had too. Otherwise any
     /// change of the rules would return all calls at once to a target that is still recovering.
     pub(super) fn resume(&self, earlier: &Self) {
+        if let (Some(versions), Some(earlier)) = (&self.rules.versions, &earlier.rules.versions) {
+            versions.resume(earlier);
+        }
+
         for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
             let mut earlier_rules = earlier.rules.targets().iter();
             let Some(position) = earlier_rules.position(|other| is_same_target(other, rule)) else {
@@ -188,8 +192,19 @@ impl ResolvedRules {
     /// the others.
     #[must_use]
     pub fn choose(&self, call: &CallView<'_>, hash: Option<u64>, turn: u64) -> Chosen<'_> {
+        self.choose_for(call, hash, None, turn)
+    }
+
+    /// As [`Self::choose`], for a call that may be that of a visitor of an edge.
+    pub(super) fn choose_for(
+        &self,
+        call: &CallView<'_>,
+        hash: Option<u64>,
+        visitor: Option<Visitor>,
+        turn: u64,
+    ) -> Chosen<'_> {
         self.rules
-            .choose_among(call, hash, turn, |target| self.is_served(target))
+            .choose_among(call, hash, visitor, turn, |target| self.is_served(target))
     }
 
     /// Returns the position of each target of a route with the share that [`Self::choose`] gives

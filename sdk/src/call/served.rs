@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use callboard_proto::api::traffic::{CallRoute, SERVICES_MAX};
+use callboard_proto::api::traffic::{CallRoute, ComparedService, SERVICES_MAX};
 use http::{HeaderMap, Request, Response};
 use parking_lot::RwLock;
 
@@ -14,7 +14,7 @@ use super::health_paths::{HealthPaths, is_from_checker};
 use super::reported;
 use super::trace_context::trace_id;
 use crate::endpoint::{
-    CallLog, CallRecord, Class, Clock, EndedCall, Failure, OpenConnection, Period,
+    CallLog, CallRecord, Class, Clock, EndedCall, Failure, OpenConnection, PendingCall, Period,
 };
 use crate::net::is_grpc;
 use crate::registration::{OwnInstance, Registered};
@@ -62,13 +62,15 @@ impl ServedLog {
 
         let log = self.log_of(caller)?;
         log.begin();
+        let record = CallRecord {
+            route: route_of(request.method(), request.uri(), request.headers()),
+            trace_id: trace_id(request.headers()).unwrap_or_default(),
+            ..CallRecord::default()
+        };
         Some(ServedCall {
+            pending: log.pending(ITSELF, &record, &Clock::process()),
             log,
-            record: CallRecord {
-                route: route_of(request.method(), request.uri(), request.headers()),
-                trace_id: trace_id(request.headers()).unwrap_or_default(),
-                ..CallRecord::default()
-            },
+            record,
             begun_us: Clock::process().micros(),
             // This stays if the call is dropped before its response.
             failure: Some(Failure::Cancelled),
@@ -100,6 +102,13 @@ impl ServedLog {
 
     pub(crate) fn instance(&self) -> Option<&OwnInstance> {
         self.instance.get()
+    }
+
+    /// See [`CallLog::set_compared`].
+    pub(crate) fn set_compared(&self, compared: Option<&ComparedService>) {
+        for log in self.callers.read().values().chain([&self.outside]) {
+            log.set_compared(compared);
+        }
     }
 
     /// Takes the calls of each caller, and whether callers were left out.
@@ -151,6 +160,8 @@ pub struct ServedCall {
     begun_us: u64,
     failure: Option<Failure>,
     progress: Progress,
+    /// Shows a release that the request still waits.
+    pending: Option<Arc<PendingCall>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,6 +183,7 @@ impl ServedCall {
     /// Records the head of the response.
     #[inline]
     pub fn answered<B>(&mut self, response: &Response<B>) {
+        self.pending = None;
         self.record.status = Some(response.status().as_u16());
         self.record.took_us = self.elapsed_us();
         if self.progress == Progress::Failed {

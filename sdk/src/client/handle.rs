@@ -338,6 +338,15 @@ impl Client {
         self.ensure_summaries();
     }
 
+    /// Names the instance that [`Self::report_exit`] is about.
+    #[doc(hidden)]
+    pub fn report_instance(&self, registered: &crate::registration::Registered) {
+        self.base
+            .traffic
+            .owner
+            .get_or_init(|| registered.mark().to_owned());
+    }
+
     /// Says in the last summary how this process or its application has ended.
     #[doc(hidden)]
     pub fn report_exit(&self, exit: callboard_proto::api::traffic::ProcessExit) {

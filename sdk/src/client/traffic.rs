@@ -52,6 +52,8 @@ pub(super) struct Traffic {
     /// The state of the edge whose calls this client makes.
     edge: Mutex<Option<EdgeState>>,
     life: Mutex<Option<ProcessLife>>,
+    /// The mark of the registration whose application this process runs.
+    pub(super) owner: OnceLock<String>,
     /// Asks for the last summary, and says that it has been sent.
     ending: CancellationToken,
     ended: CancellationToken,
@@ -114,6 +116,7 @@ impl Traffic {
         let mut life = self.life.lock();
         let life = life.get_or_insert_default();
         life.host = host_name();
+        life.owner = self.owner.get().cloned();
         change(life);
     }
 
@@ -203,8 +206,8 @@ impl Traffic {
                 .iter()
                 .filter_map(Weak::upgrade)
                 .collect();
-            for log in servers {
-                add_served(&mut summary, &log, &api, self.node.as_deref()).await;
+            for log in &servers {
+                add_served(&mut summary, log, &api, self.node.as_deref()).await;
             }
             summary.clock = wrong_clock();
             summary.edge.clone_from(&self.edge.lock());
@@ -219,6 +222,16 @@ impl Traffic {
             last_period_was_idle = is_idle;
             if !is_still_idle || delivery.is_forbidden() {
                 delivery.deliver(&api, summary).await;
+            }
+
+            for snapshot in snapshots() {
+                snapshot
+                    .ejections()
+                    .calls
+                    .set_compared(delivery.compared(snapshot.service()));
+            }
+            for log in servers {
+                log.set_compared(delivery.compared(log.service()));
             }
         }
     }
@@ -294,7 +307,8 @@ impl Traffic {
             } else {
                 marks.some && !marks.missing
             };
-            if report.calls > 0 || has_ended_calls || report.connections.is_some() {
+            let has_times = report.endpoints.iter().any(|row| !row.routes.is_empty());
+            if report.calls > 0 || has_ended_calls || has_times || report.connections.is_some() {
                 summary.services.push(report);
             }
         }
@@ -397,6 +411,7 @@ impl WatchBaseline {
 
         service.service = snapshot.service().to_string();
         let mut bad_calls = std::mem::take(&mut period.bad_calls);
+        let mut times = std::mem::take(&mut period.times);
         let abandoned = std::mem::take(&mut period.abandoned);
         add_details(period, snapshot, service);
 
@@ -412,11 +427,13 @@ impl WatchBaseline {
                 let abandoned = abandoned.get(&stats.key().in_log()).copied();
                 baseline.report_growth(member, abandoned.unwrap_or(0), &mut row, service);
                 row.bad_calls = bad_calls.remove(&stats.key().in_log()).unwrap_or_default();
+                row.routes = times.remove(&stats.key().in_log()).unwrap_or_default();
                 self.endpoints.insert(stats.key(), baseline);
             }
 
             let has_calls = row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some();
-            if has_calls || !row.bad_calls.is_empty() || row.ejected.is_some() {
+            let has_details = !row.bad_calls.is_empty() || !row.routes.is_empty();
+            if has_calls || has_details || row.ejected.is_some() {
                 rows.push((row, member.endpoint()));
             }
         }

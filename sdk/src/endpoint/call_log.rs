@@ -6,6 +6,7 @@
 //! lock. A full batch is added to the `tally`, which `client::traffic` takes for each summary.
 
 mod ended_call;
+mod endpoint_times;
 mod route_row;
 mod route_tree;
 mod samples;
@@ -15,13 +16,15 @@ mod usual_times;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use callboard_proto::api::traffic::Connections;
+use callboard_proto::api::traffic::{ComparedService, Connections, route_matches};
 
 pub(crate) use ended_call::{CallRecord, EndedCall};
+pub(crate) use endpoint_times::PendingCall;
 pub(crate) use tally::Period;
 use tally::Tally;
 
 use super::clock::Clock;
+use super::failure::{Class, Failure};
 use crate::thread_index::thread_index;
 
 /// The number of batches. Further threads share them.
@@ -34,6 +37,9 @@ const BATCH_LEN: usize = 32;
 pub(crate) struct CallLog {
     batches: [OnceLock<Box<Batch>>; BATCHES],
     tally: Mutex<Tally>,
+    /// Whether the tally has times by endpoint, to be read without its lock.
+    is_compared: AtomicBool,
+    changed_routes: Mutex<Vec<String>>,
     /// Only servers count here. Callers count in the statistics of their endpoints.
     begun: AtomicU64,
     open: AtomicU64,
@@ -54,6 +60,57 @@ impl CallLog {
     #[inline]
     pub(crate) fn begin(&self) {
         self.begun.fetch_add(1, Relaxed);
+    }
+
+    /// Says whether a release compares the endpoints, and so needs their times by route.
+    pub(crate) fn set_compared(&self, compared: Option<&ComparedService>) {
+        *lock(&self.changed_routes) = compared
+            .map(|it| it.changed_routes.clone())
+            .unwrap_or_default();
+
+        let is_compared = compared.is_some();
+        if self.is_compared.swap(is_compared, Relaxed) != is_compared {
+            lock(&self.tally).times = is_compared.then(Default::default);
+        }
+    }
+
+    /// Returns whether a response is one by which the versions of a release may differ. If callers
+    /// avoided the new version for it, the release would never get its calls.
+    pub(crate) fn is_intended(&self, failure: Failure, record: &CallRecord) -> bool {
+        if failure == Failure::Status(404) && record.is_old_asset {
+            return true;
+        }
+        let is_doubtful = failure.class().is_some_and(|class| class < Class::Silent);
+        if !is_doubtful || !self.is_compared.load(Relaxed) {
+            return false;
+        }
+
+        let route = record.route.to_string();
+        matches!(failure, Failure::Status(301 | 308))
+            || lock(&self.changed_routes)
+                .iter()
+                .any(|pattern| route_matches(pattern, &route))
+    }
+
+    /// During a release, notes that a request waits for its response until the result is dropped.
+    #[inline]
+    pub(crate) fn pending(
+        &self,
+        endpoint: u32,
+        record: &CallRecord,
+        clock: &Clock,
+    ) -> Option<Arc<PendingCall>> {
+        if !self.is_compared.load(Relaxed) || record.route.is_empty() {
+            return None;
+        }
+
+        let call = Arc::new(PendingCall {
+            endpoint,
+            route: record.route,
+            begun_ms: clock.exact(),
+        });
+        lock(&self.tally).times.as_mut()?.begin(&call);
+        Some(call)
     }
 
     /// Logs a call that has ended.

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use http::HeaderValue;
 
-use super::call_log::{CallRecord, EndedCall, OpenConnection};
+use super::call_log::{CallRecord, EndedCall, OpenConnection, PendingCall};
 use super::failure::{Class, Failure};
 use super::history::History;
 use super::load_table::{Cell, LoadTable};
@@ -328,6 +328,14 @@ impl EndpointStats {
         self.log_failure(Failure::Cancelled, label);
     }
 
+    /// See [`super::CallLog::pending`].
+    #[inline]
+    pub(crate) fn pending(&self, record: &CallRecord) -> Option<Arc<PendingCall>> {
+        self.shared()
+            .calls
+            .pending(self.key.0, record, self.clock())
+    }
+
     /// Counts a raw connection to the endpoint as open.
     pub(crate) fn open_connection(&self) -> OpenConnection {
         OpenConnection::of_caller(&self.shared().calls)
@@ -392,7 +400,12 @@ impl EndpointStats {
 
         // A refusal by Callboard itself has no class, and says nothing about the endpoint.
         if let Some(class) = failure.class() {
-            let counts_as_failure = self.judge(failure, class, label);
+            let is_intended = self.shared().calls.is_intended(failure, &label.record);
+            if is_intended {
+                self.add_to_history(Class::Good, label);
+                self.note_success();
+            }
+            let counts_as_failure = !is_intended && self.judge(failure, class, label);
             if !counts_as_failure {
                 self.counts.successes.fetch_add(1, Relaxed);
                 self.log_response(Some(failure), label);

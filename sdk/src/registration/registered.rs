@@ -84,6 +84,11 @@ impl Registered {
         owner.is_some_and(|owner| self.own_row.is(owner, self.id(), owners.snapshot()))
     }
 
+    /// Returns the value in its metadata that tells this registration from all others.
+    pub(crate) fn mark(&self) -> &str {
+        &self.own_row.mark
+    }
+
     /// Returns the means to name the instance as the catalog does.
     pub(crate) fn own_instance(&self) -> OwnInstance {
         let OwnRow { service, mark, .. } = &self.own_row;

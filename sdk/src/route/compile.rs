@@ -20,6 +20,7 @@ use super::retry;
 use super::rules::{Action, Algorithm, Branch, Rules, Target};
 use super::split::Split;
 use super::subset::Subset;
+use super::visit::Versions;
 
 /// Maximum number of targets of one service, and of shares of one split. A control node accepts no
 /// more.
@@ -103,6 +104,7 @@ pub fn compile(
 
     Ok(Some(Rules {
         service: service.into(),
+        versions: Versions::of(service, &targets),
         routes,
         targets,
         ring_sizes,

@@ -40,6 +40,16 @@ pub struct NewCookie {
 }
 
 impl NewCookie {
+    /// Returns a cookie for all paths.
+    pub(super) fn for_site(name: &str, value: u64, ttl: Duration) -> Self {
+        Self {
+            name: name.to_owned(),
+            value,
+            path: "/".to_owned(),
+            ttl: Some(ttl),
+        }
+    }
+
     /// Returns the value of the `Set-Cookie` header (RFC 6265, section 4.1); none if the name is
     /// not valid in a header.
     #[must_use]
@@ -136,15 +146,9 @@ impl HashSource {
     fn hash(&self, call: &CallView<'_>) -> Option<u64> {
         match self {
             HashSource::Header(name) => call.headers.get(name).map(|value| xx64(value.as_bytes())),
-            HashSource::Cookie(name, _) => call
-                .headers
-                .get_all(COOKIE)
-                .iter()
-                .filter_map(|value| value.to_str().ok())
-                .flat_map(|value| value.split(';'))
-                .filter_map(|pair| pair.split_once('='))
-                .find(|(cookie_name, _)| cookie_name.trim() == name)
-                .map(|(_, value)| xx64(value.trim().as_bytes())),
+            HashSource::Cookie(name, _) => {
+                cookie_value(call.headers, name).map(|value| xx64(value.as_bytes()))
+            }
             HashSource::Query(name) => {
                 let params = Params::parse(call.uri.query()?).ok()?;
                 params.get(name).map(|value| xx64(value.as_bytes()))
@@ -154,6 +158,17 @@ impl HashSource {
                 .map(|source| xx64(source.to_string().as_bytes())),
         }
     }
+}
+
+pub(super) fn cookie_value<'a>(headers: &'a http::HeaderMap, name: &str) -> Option<&'a str> {
+    // Another cookie in the same header may have bytes beyond ASCII.
+    headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|pair| std::str::from_utf8(pair).ok()?.split_once('='))
+        .find(|(cookie_name, _)| cookie_name.trim() == name)
+        .map(|(_, value)| value.trim())
 }
 
 #[cfg(test)]

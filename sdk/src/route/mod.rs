@@ -23,6 +23,7 @@ mod split;
 mod subset;
 #[cfg(test)]
 mod tests;
+mod visit;
 
 pub use call_view::{CallView, SourceAddress};
 pub use error::RuleError;
@@ -41,4 +42,5 @@ pub use self::{
     spelling::Spelling,
     split::Split,
     subset::Subset,
+    visit::Visitor,
 };

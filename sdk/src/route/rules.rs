@@ -12,6 +12,7 @@ use super::hash::{Hashes, NewCookie};
 use super::matcher::Matcher;
 use super::split::Split;
 use super::subset::Subset;
+use super::visit::{Versions, Visitor};
 use crate::retry::RetryPolicy;
 
 /// A load-balancing algorithm of the registry.
@@ -110,6 +111,8 @@ pub struct Rules {
     pub(super) strict_subsets: Vec<bool>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
+    // Present while a release is in effect.
+    pub(crate) versions: Option<Versions>,
     pub(super) skipped: Vec<String>,
 }
 
@@ -126,6 +129,8 @@ pub struct Chosen<'a> {
     pub hash: Option<u64>,
     /// A cookie for the response.
     pub cookie: Option<NewCookie>,
+    /// Whether the call asks the new version of a release for an asset of a page of the old one.
+    pub(crate) is_old_asset: bool,
     branch: &'a Branch,
 }
 
@@ -166,7 +171,7 @@ impl Rules {
     /// the rules' sources. `turn` is any number that grows by one from call to call.
     #[must_use]
     pub fn choose(&self, call: &CallView<'_>, hash: Option<u64>, turn: u64) -> Chosen<'_> {
-        self.choose_among(call, hash, turn, |_| true)
+        self.choose_among(call, hash, None, turn, |_| true)
     }
 
     /// Returns the position of the first route that matches. The last one matches every call.
@@ -193,6 +198,7 @@ impl Rules {
         &self,
         call: &CallView<'_>,
         application_hash: Option<u64>,
+        visitor: Option<Visitor>,
         turn: u64,
         has_usable_endpoint: impl Fn(usize) -> bool,
     ) -> Chosen<'_> {
@@ -207,10 +213,21 @@ impl Rules {
             Some(hash) => (Some(hash), None),
             None => self.hashes.hash(call, random),
         };
-        let position = match (&action.split, split_hash) {
-            (None, _) => 0,
-            (Some(split), Some(hash)) => split.by_hash(hash),
-            (Some(split), None) => split.by_turn(turn),
+
+        // A visitor without such a hash stays with one version of a release by a cookie of its own.
+        let versions = visitor.and(self.versions.as_ref());
+        let visit = versions.map(|versions| versions.visit(call, random));
+        let sticky = visit
+            .as_ref()
+            .filter(|visit| split_hash.is_none() && visit.is_split(&action.branches));
+
+        let position = match (&action.split, split_hash, sticky) {
+            (None, ..) => 0,
+            (Some(split), Some(hash), _) => split.by_hash(hash),
+            (Some(split), None, Some(visit)) => visit
+                .branch_of_page(&action.branches)
+                .unwrap_or_else(|| split.by_hash(visit.number.into())),
+            (Some(split), None, None) => split.by_turn(turn),
         };
 
         // If the chosen subset has no usable endpoint, another subset of the same service in this
@@ -236,7 +253,9 @@ impl Rules {
             route,
             action,
             hash: endpoint_hash,
-            cookie,
+            cookie: cookie.or_else(|| sticky?.cookie(branch.target)),
+            is_old_asset: action.split.is_none()
+                && visit.is_some_and(|it| it.is_old_asset_at(branch.target)),
             branch,
         }
     }

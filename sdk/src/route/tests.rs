@@ -427,3 +427,90 @@ fn ring_hash_follows_envoy() {
     let address = crate::balance::hash::xx64(b"10.0.0.1");
     assert_eq!(chosen.hash, Some(user.rotate_left(1) ^ address));
 }
+
+/// The rules of a release at a share.
+fn release_at(percent: u8) -> Rules {
+    let subsets = json!({
+        "release-old": {"Filter": "Service.Meta.v == 1"},
+        "release-new": {"Filter": "Service.Meta.v == 2"},
+    });
+    let splits = json!([
+        {"ServiceSubset": "release-old", "Weight": 100 - percent},
+        {"ServiceSubset": "release-new", "Weight": percent},
+    ]);
+    let resolver = resolver(
+        "web",
+        json!({"Subsets": subsets, "DefaultSubset": "release-new"}),
+    );
+    let splitter =
+        (percent < 100).then(|| entry("service-splitter", "web", json!({"Splits": splits})));
+    rules([resolver].into_iter().chain(splitter))
+}
+
+/// A browser with one cookie.
+#[derive(Default)]
+struct Browser(String);
+
+impl Browser {
+    fn get<'a>(&mut self, rules: &'a Rules, path: &str, turn: u64) -> Chosen<'a> {
+        let request = Request::get(path)
+            .header("accept", if path == "/" { "text/html" } else { "*/*" })
+            .header("referer", "http://shop.test/")
+            .header("cookie", format!("name=Zoë; {}", self.0).as_bytes())
+            .body(())
+            .unwrap();
+        let chosen =
+            rules.choose_among(&CallView::of(&request), None, Some(Visitor), turn, |_| true);
+
+        if let Some(cookie) = chosen.cookie.as_ref().and_then(NewCookie::header) {
+            self.0 = cookie
+                .to_str()
+                .unwrap()
+                .split(';')
+                .next()
+                .unwrap()
+                .to_owned();
+        }
+        chosen
+    }
+
+    fn reaches_new(&mut self, rules: &Rules, path: &str, turn: u64) -> bool {
+        place(rules, self.get(rules, path, turn).target) == "web/release-new"
+    }
+}
+
+#[test]
+fn a_visitor_changes_its_version_once_and_only_with_a_page() {
+    let steps = [release_at(10), release_at(50)];
+    let mut at_new = [0_u32; 2];
+    for visitor in 0..1000 {
+        let mut browser = Browser::default();
+        let first = browser.reaches_new(&steps[0], "/", visitor);
+        for path in ["/main-3f9a.js", "/api/cart"] {
+            assert_eq!(browser.reaches_new(&steps[1], path, 0), first);
+        }
+
+        let second = browser.reaches_new(&steps[1], "/", 0);
+        assert_eq!(browser.reaches_new(&steps[1], "/main-3f9a.js", 0), second);
+        assert!(second >= first);
+        at_new[0] += u32::from(first);
+        at_new[1] += u32::from(second);
+    }
+    assert!(
+        at_new[0].abs_diff(100) < 30 && at_new[1].abs_diff(500) < 50,
+        "{at_new:?}"
+    );
+}
+
+#[test]
+fn an_asset_without_a_cookie_is_of_the_old_version_if_the_service_has_pages() {
+    let half = release_at(50);
+    let is_split = || (0..50).any(|turn| Browser::default().reaches_new(&half, "/main.js", turn));
+    assert!(is_split());
+    Browser::default().get(&half, "/", 0);
+    assert!(!is_split());
+
+    let all = release_at(100);
+    assert_eq!(Browser::default().get(&all, "/", 0).cookie, None);
+    assert!(Browser::default().get(&all, "/main.js", 0).is_old_asset);
+}

@@ -426,6 +426,10 @@ where
 }
 
 /// What follows an attempt that got a response.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it is returned and taken apart at once"
+)]
 enum AttemptOutcome<T, R> {
     /// The caller gets this response, even if it has an error status.
     Accept(T),

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use callboard::route::SourceAddress;
 use callboard::route::Spelling;
+use callboard::route::{SourceAddress, Visitor};
 use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
@@ -149,6 +149,7 @@ impl EdgePort {
         let body = request.body_mut();
         body.filter_trailers(concealment::clean_request_trailers);
         request.extensions_mut().insert(SourceAddress(client));
+        request.extensions_mut().insert(Visitor);
 
         let route = Arc::clone(route);
         Ok((upstream, Admitted { route, slot }))

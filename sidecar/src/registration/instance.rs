@@ -145,6 +145,7 @@ impl Registration {
                 service: service.clone(),
                 source: source.into(),
             })?;
+        client.report_instance(&registered);
         if let Some(served) = served {
             served.registered_as(&registered);
         }

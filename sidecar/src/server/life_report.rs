@@ -16,7 +16,6 @@ use crate::upstreams::directory::Directory;
 pub(super) struct LifeReport {
     /// None if there is nothing to report, or no registry.
     client: Option<Client>,
-    is_watched: bool,
     application_exit: Arc<OnceLock<ExitStatus>>,
 }
 
@@ -27,16 +26,17 @@ impl LifeReport {
         directory: &Directory,
     ) -> Result<LifeReport, Error> {
         let client = directory.local_client().map_err(Error::Client)?;
-        let client = client.filter(|_| config.name().is_some());
+        let runs_application = lifecycle.before_close.is_some();
+        let has_report = runs_application || config.edge.is_some();
+        let client = client.filter(|_| has_report && config.name().is_some());
 
-        let is_worker = config.caller.is_some() && lifecycle.before_close.is_some();
+        let is_worker = config.caller.is_some() && runs_application;
         let is_watched = is_worker || config.edge.is_some();
         if is_watched && let Some(client) = &client {
             client.report_presence();
         }
         Ok(LifeReport {
             client,
-            is_watched,
             application_exit: Arc::clone(&lifecycle.application_exit),
         })
     }
@@ -49,9 +49,7 @@ impl LifeReport {
             exit.signal = status.signal();
         }
 
-        if let Some(client) = &self.client
-            && (self.is_watched || exit.is_crash())
-        {
+        if let Some(client) = &self.client {
             client.report_exit(exit);
         }
     }

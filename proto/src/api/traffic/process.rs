@@ -18,6 +18,9 @@ pub struct ProcessLife {
     /// Present in its last summary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit: Option<ProcessExit>,
+    /// The `callboard-owner` in the metadata of the instance that it has registered, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// How a process has ended.

@@ -175,6 +175,31 @@ impl fmt::Display for CallRoute {
     }
 }
 
+/// Returns whether the text of a route fits a pattern such as `GET /users/*` or `/v1/**`.
+#[must_use]
+pub fn route_matches(pattern: &str, route: &str) -> bool {
+    let Some((method, path)) = route.split_once(' ') else {
+        return false;
+    };
+    let (wanted_method, wanted_path) = pattern.split_once(' ').unwrap_or((method, pattern));
+    if wanted_method != method {
+        return false;
+    }
+
+    let mut segments = path.split('/');
+    for wanted in wanted_path.split('/') {
+        if wanted == "**" {
+            return true;
+        }
+        // A summary also has `*` for a name that its process has seen too rarely.
+        let is_match = |segment| segment == wanted || segment == "*" || wanted == "*";
+        if !segments.next().is_some_and(is_match) {
+            return false;
+        }
+    }
+    segments.next().is_none()
+}
+
 /// Returns whether a segment looks like a name, not like a value such as an id or a token.
 fn is_name(segment: &[u8]) -> bool {
     if segment.len() > NAME_BYTES || segment.first().is_some_and(u8::is_ascii_digit) {

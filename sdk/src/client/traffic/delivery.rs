@@ -1,11 +1,12 @@
 //! Sends summaries, and acts on the responses: when the next one is due, what it may contain, and
 //! whether requests are marked as reported.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use callboard_proto::api::query::ReadOptions;
-use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
+use callboard_proto::api::traffic::{ComparedService, INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
@@ -25,6 +26,8 @@ pub(super) struct Delivery {
     /// False while the leader is of a release without routes, samples and served calls.
     takes_details: bool,
     takes_symptoms: bool,
+    /// The services whose versions a release compares, by their names in lower case.
+    compared: HashMap<String, ComparedService>,
     marks_requests: Arc<AtomicBool>,
 }
 
@@ -35,6 +38,7 @@ impl Delivery {
             refusal: None,
             takes_details: true,
             takes_symptoms: true,
+            compared: HashMap::new(),
             marks_requests,
         }
     }
@@ -43,6 +47,10 @@ impl Delivery {
     /// sending, to learn when that ends.
     pub(super) fn is_forbidden(&self) -> bool {
         self.refusal == Some(StatusCode::FORBIDDEN)
+    }
+
+    pub(super) fn compared(&self, service: &str) -> Option<&ComparedService> {
+        self.compared.get(&service.to_ascii_lowercase())
     }
 
     /// Sends a summary, unless the registry is Consul.
@@ -62,23 +70,44 @@ impl Delivery {
         }
 
         match send(api, &summary).await {
-            Ok(receipt) => self.accepted(&receipt, &summary.caller),
+            Ok(receipt) => self.accepted(&receipt, &summary),
             Err(error) => self.failed(&error, &summary.caller),
         }
     }
 
-    fn accepted(&mut self, receipt: &TrafficReceipt, caller: &str) {
+    fn accepted(&mut self, receipt: &TrafficReceipt, summary: &TrafficSummary) {
         self.pause_ms = receipt.next_ms.clamp(INTERVAL_MS, PAUSE_MAX_MS);
 
         // Without a leader, a node responds without looking at the summary or the token.
         if receipt.stored {
             self.takes_details = receipt.detailed;
             self.takes_symptoms = receipt.diagnoses;
+            self.note_compared(receipt, summary);
             if self.refusal.take().is_some() {
-                info!(caller, "traffic summaries are accepted again");
+                info!(
+                    caller = summary.caller,
+                    "traffic summaries are accepted again"
+                );
             }
         }
         self.marks_requests.store(self.refusal.is_none(), Relaxed);
+    }
+
+    /// A receipt says nothing about the services that had no calls in its summary.
+    fn note_compared(&mut self, receipt: &TrafficReceipt, summary: &TrafficSummary) {
+        let served = summary.served.iter().map(|row| &row.calls);
+        for calls in summary.services.iter().chain(served) {
+            let service = calls.service.to_ascii_lowercase();
+            if let Some(compared) = receipt
+                .compared
+                .iter()
+                .find(|it| it.service == calls.service)
+            {
+                self.compared.insert(service, compared.clone());
+            } else {
+                self.compared.remove(&service);
+            }
+        }
     }
 
     /// Logs a failure. After a refusal, requests lose their mark, so that servers report them.

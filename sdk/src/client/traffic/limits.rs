@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINTS_MAX, EdgeState, ROUTES_MAX,
-    RouteCalls, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+    BAD_CALL_ROWS_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX, ENDPOINTS_MAX, EdgeState,
+    ROUTES_MAX, RouteCalls, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls,
+    TrafficSummary,
 };
 
 /// The number of services in a summary that is expected to be refused. The registry reads only a
@@ -38,6 +39,8 @@ pub(super) fn limit_size(summary: &mut TrafficSummary) {
     truncate_all(all.iter_mut().map(|calls| &mut calls.samples), SAMPLES_MAX);
     let endpoints = all.iter_mut().flat_map(|calls| &mut calls.endpoints);
     truncate_all(endpoints.map(|row| &mut row.bad_calls), BAD_CALL_ROWS_MAX);
+    let endpoints = all.iter_mut().flat_map(|calls| &mut calls.endpoints);
+    truncate_all(endpoints.map(|row| &mut row.routes), ENDPOINT_ROUTES_MAX);
 
     // Routes are folded instead of cut, so that they still add up to all calls.
     let wanted: Vec<_> = all

@@ -20,7 +20,9 @@ pub(super) async fn add_served(
     let (mut periods, has_omitted) = log.take();
     summary.omitted += u32::from(has_omitted);
     periods.retain(|(_, period)| {
-        period.begun + period.ended.calls > 0 || period.connections.is_some()
+        period.begun + period.ended.calls > 0
+            || period.connections.is_some()
+            || !period.times.is_empty()
     });
     if periods.is_empty() {
         return;
@@ -51,6 +53,7 @@ fn service_calls(service: &str, mut itself: EndpointCalls, mut period: Period) -
     itself.errors = period.ended.errors.saturating_sub(period.refused);
     itself.unanswered = period.ended.unanswered;
     itself.bad_calls = period.bad_calls.remove(&ITSELF).unwrap_or_default();
+    itself.routes = period.times.remove(&ITSELF).unwrap_or_default();
     itself.latency_us = period.mean_us;
     itself.typical_us = period.geometric_mean_us;
 

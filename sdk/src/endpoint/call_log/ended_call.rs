@@ -20,6 +20,8 @@ pub(crate) struct CallRecord {
     pub(crate) is_marked: bool,
     /// Whether the call was logged before, as a stream that began well.
     pub(crate) is_logged: bool,
+    /// Whether it asks the new version of a release for an asset of a page of the old one.
+    pub(crate) is_old_asset: bool,
 }
 
 /// A call with its outcome.
@@ -46,7 +48,8 @@ impl EndedCall {
     pub(super) fn is_bad(&self) -> bool {
         match self.failure.and_then(Failure::class) {
             None => false,
-            Some(Class::Redirect | Class::Silent) => self.is_failed,
+            Some(Class::Silent) => self.is_failed,
+            Some(Class::NotFound) => !self.record.is_old_asset,
             Some(_) => true,
         }
     }

@@ -15,7 +15,7 @@ pub(super) struct RouteRow {
 /// The times of the responses that are no errors.
 #[derive(Debug, Default)]
 pub(super) struct GoodTimes {
-    calls: u64,
+    pub(super) calls: u64,
     sum_us: u64,
     sum_of_logarithms: f64,
 }
@@ -60,9 +60,7 @@ impl RouteRow {
         for (sum, calls) in self.latencies.iter_mut().zip(other.latencies) {
             *sum += calls;
         }
-        self.good.calls += other.good.calls;
-        self.good.sum_us += other.good.sum_us;
-        self.good.sum_of_logarithms += other.good.sum_of_logarithms;
+        self.good.merge(&other.good);
     }
 
     /// Returns it as a summary has it, without the text of its route.
@@ -78,10 +76,16 @@ impl RouteRow {
 }
 
 impl GoodTimes {
-    fn add(&mut self, took_us: u32) {
+    pub(super) fn add(&mut self, took_us: u32) {
         self.calls += 1;
         self.sum_us += u64::from(took_us);
         self.sum_of_logarithms += f64::from((took_us.max(1) as f32).log2());
+    }
+
+    pub(super) fn merge(&mut self, other: &GoodTimes) {
+        self.calls += other.calls;
+        self.sum_us += other.sum_us;
+        self.sum_of_logarithms += other.sum_of_logarithms;
     }
 
     pub(super) fn mean_us(&self) -> Option<u32> {

@@ -4,9 +4,12 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use callboard_proto::api::traffic::{CallRoute, CallSample, Connections, FailureCount, RouteCalls};
+use callboard_proto::api::traffic::{
+    CallRoute, CallSample, Connections, FailureCount, RouteCalls, RouteTimes,
+};
 
 use super::ended_call::EndedCall;
+use super::endpoint_times::EndpointTimes;
 use super::route_row::RouteRow;
 use super::route_tree::RouteTree;
 use super::samples::Samples;
@@ -28,6 +31,8 @@ pub(super) struct Tally {
     samples: Samples,
     all: RouteRow,
     usual: UsualTimes,
+    /// Present during a release of the service.
+    pub(super) times: Option<EndpointTimes>,
     abandoned: HashMap<u32, u64>,
     refused: u64,
     marked: u64,
@@ -50,6 +55,7 @@ pub(crate) struct Period {
     pub(crate) routes: Vec<RouteCalls>,
     pub(crate) failures: Vec<FailureCount>,
     pub(crate) bad_calls: HashMap<u32, Vec<FailureCount>>,
+    pub(crate) times: HashMap<u32, Vec<RouteTimes>>,
     pub(crate) samples: Vec<(Option<u32>, CallSample)>,
     pub(crate) connections: Option<Connections>,
     /// By endpoint, the calls that were cancelled within their usual time. No other field has them.
@@ -93,6 +99,13 @@ impl Tally {
                     .responded(call.record.route, call.record.took_us, call.ended_ms);
             }
             self.route_row(call.record.route).count(&call);
+
+            if let (Some(times), Some(endpoint)) = (&mut self.times, call.endpoint)
+                && call.failure.is_none()
+                && call.record.status.is_some()
+            {
+                times.succeeded(endpoint, call.record.route, call.record.took_us);
+            }
         }
 
         self.all.count(&call);
@@ -135,6 +148,10 @@ impl Tally {
             ended: all.finish(),
             ..Period::default()
         };
+
+        if let Some(times) = &mut self.times {
+            period.times = times.take(&self.tree, now_ms);
+        }
 
         for (route, row) in self.routes.drain(..) {
             let mut row = row.finish();

@@ -188,3 +188,28 @@ fn only_a_cancellation_beyond_the_usual_time_is_a_failure() {
         );
     }
 }
+
+#[test]
+fn a_release_gets_the_times_of_successes_and_each_overdue_call_once() {
+    let log = CallLog::default();
+    let clock = Clock::process();
+    let times = || {
+        let rows = log
+            .take(clock.exact() + 5_000)
+            .times
+            .into_values()
+            .flatten();
+        Vec::from_iter(rows.map(|row| format!("{} {} {}", row.route, row.successes, row.overdue)))
+    };
+    add_often(&log, call("/cart", 200));
+    assert!(times().is_empty());
+
+    log.set_compared(Some(&ComparedService::default()));
+    for status in [200, 301, 404, 500] {
+        log.add(call("/cart", status));
+    }
+    drop(log.pending(1, &call("/cart", 200).record, &clock));
+    let _waits = log.pending(1, &call("/secret", 200).record, &clock);
+    assert_eq!(times(), ["GET /* 0 1", "GET /cart 1 0"]);
+    assert!(times().is_empty());
+}
