@@ -365,12 +365,14 @@ impl HasRows for Registry {
         self.instances.list_details(list);
         self.checks.list_details(list);
         self.decisions.list_details(list);
+        self.releases.rows.list_details(list);
     }
 
     fn take_details(&mut self, list: &mut DetailList) {
         self.instances.take_details(list);
         self.checks.take_details(list);
         self.decisions.take_details(list);
+        self.releases.rows.take_details(list);
     }
 }
 

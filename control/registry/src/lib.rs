@@ -105,7 +105,7 @@ pub use query::Resolved;
 pub use release::{ReleaseMember, Side};
 pub use row::{
     CheckDetails, CheckRow, DetailList, Fields, HasRows, InstanceDetails, InstanceRow, NewCheckRow,
-    Row,
+    ReleaseDetails, Row,
 };
 pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;

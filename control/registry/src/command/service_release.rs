@@ -1,6 +1,8 @@
 //! The release of a service, and the command that changes it. The fields and their order are part of
 //! the formats of the log, of checkpoints and of links.
 
+use crate::row::ReleaseDetails;
+
 use callboard_proto::ServiceName;
 use callboard_proto::api::release::{Cause, ReleasePlan, ReleaseState};
 use serde::{Deserialize, Serialize};
@@ -57,6 +59,9 @@ pub struct Release {
     pub scope: String,
     /// The protocol that its split assumes while the service declares none.
     pub protocol: String,
+    /// The fields that it has gained, which are stored in an appendix.
+    #[serde(skip)]
+    pub details: ReleaseDetails,
 }
 
 /// A state and a share of a release. The fields mean the same as in [`Release`].

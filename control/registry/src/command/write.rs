@@ -291,6 +291,7 @@ impl HasRows for Command {
                 registration.list_details(list);
             }
             Command::UpdateCheck { condition, .. } => condition.list_details(list),
+            Command::Release(ReleaseCommand::Put(release)) => release.list_details(list),
             Command::Noted(command, _) => command.list_details(list),
             _ => {}
         }
@@ -303,6 +304,7 @@ impl HasRows for Command {
                 registration.take_details(list);
             }
             Command::UpdateCheck { condition, .. } => condition.take_details(list),
+            Command::Release(ReleaseCommand::Put(release)) => release.take_details(list),
             Command::Noted(command, _) => command.take_details(list),
             _ => {}
         }

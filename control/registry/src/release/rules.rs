@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use callboard_proto::config_entry::chain::{self, Entries as _};
 use callboard_proto::config_entry::{
-    ConfigEntry, EntryKind, Failover, FailoverTarget, InvalidEntry, ServiceDefaults,
-    ServiceResolver, ServiceSplitter, Split, Subset,
+    ConfigEntry, EntryKind, Failover, FailoverTarget, InvalidEntry, RELEASE_SUBSETS,
+    ServiceDefaults, ServiceResolver, ServiceSplitter, Split, Subset,
 };
 use callboard_proto::text::Text;
 use callboard_proto::{Index, spill};
@@ -190,8 +190,7 @@ fn add_versions(
     } else {
         (subset, format!("{subset}-"))
     };
-    let old = format!("{prefix}release-old");
-    let new = format!("{prefix}release-new");
+    let [old, new] = RELEASE_SUBSETS.map(|name| format!("{prefix}{name}"));
 
     // Retired versions count as old here. Their checks keep callers away.
     // Both keep the filter of the user's subset, so that no caller gets an instance outside of it.

@@ -32,6 +32,15 @@ pub struct CheckDetails {
     pub condition: Condition,
 }
 
+/// The details of a release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReleaseDetails {
+    /// The routes that are meant to change, such as `GET /users/*`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub changed_routes: Vec<String>,
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -9,8 +9,9 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::detailed::{Fields, Row};
-use super::details::{CheckDetails, InstanceDetails};
+use super::details::{CheckDetails, InstanceDetails, ReleaseDetails};
 use crate::appendix;
+use crate::command::Release;
 
 /// Details by the kind of row, in the order of the rows in their message.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +24,8 @@ pub struct DetailList {
     /// For the updates of checks.
     #[serde(skip_serializing_if = "VecDeque::is_empty")]
     conditions: VecDeque<Option<Condition>>,
+    #[serde(skip_serializing_if = "VecDeque::is_empty")]
+    releases: VecDeque<ReleaseDetails>,
 }
 
 /// A message, or a part of one, that contains rows. Which rows the first two methods visit, and in
@@ -100,6 +103,26 @@ impl HasRows for Option<Condition> {
         if let Some(details) = list.conditions.pop_front() {
             *self = details;
         }
+    }
+}
+
+impl HasRows for Release {
+    fn list_details(&self, list: &mut DetailList) {
+        list.releases.push_back(self.details.clone());
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.details = list.releases.pop_front().unwrap_or_default();
+    }
+}
+
+impl<T: HasRows> HasRows for Vec<T> {
+    fn list_details(&self, list: &mut DetailList) {
+        self.as_slice().list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.as_mut_slice().take_details(list);
     }
 }
 

@@ -11,5 +11,5 @@ mod details;
 mod list;
 
 pub use detailed::{CheckRow, Fields, InstanceRow, NewCheckRow, Row};
-pub use details::{CheckDetails, InstanceDetails};
+pub use details::{CheckDetails, InstanceDetails, ReleaseDetails};
 pub use list::{DetailList, HasRows};
