@@ -74,3 +74,20 @@ pub(super) fn count_at_end(calls: &mut ServiceCalls) {
         hopeful -= own_hopeful;
     }
 }
+
+/// Removes what only releases read, which get each summary before it is kept.
+pub(super) fn drop_release_details(summary: &mut TrafficSummary) {
+    if let Some(life) = &mut summary.life {
+        life.owner = None;
+    }
+
+    for at in rows_mut(summary).flat_map(|calls| &mut calls.endpoints) {
+        at.routes = Vec::new();
+        at.bad_calls.retain(|row| {
+            !matches!(
+                CallStatus::of_cause(&row.cause),
+                Some(CallStatus::Http(300..400))
+            )
+        });
+    }
+}

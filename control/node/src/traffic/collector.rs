@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
 
-use super::arrival::{count_at_end, rows_mut};
+use super::arrival::{count_at_end, drop_release_details, rows_mut};
 use super::ledger::Ledger;
 use super::processes::{Processes, ServiceCrashes, WatchedProcess};
 use super::refusals::{Refusals, RefusedReporter};
@@ -57,6 +57,7 @@ impl Traffic {
 
         let interval = self.interval();
         self.processes.note(&summary, interval, now);
+        drop_release_details(&mut summary);
         let has_room = self.ledger.enter(&mut summary, &may_read, interval, now);
         if !has_room {
             self.table.note_full(now);

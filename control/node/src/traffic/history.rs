@@ -29,7 +29,7 @@ pub(super) struct History {
     /// By caller and service.
     pub(super) pairs: OrdMap<(String, String), Arc<Pair>>,
     /// The beginning of step 0; none before the first summary.
-    origin: Option<Instant>,
+    pub(super) origin: Option<Instant>,
     size: usize,
     swept: Step,
 }
@@ -46,6 +46,8 @@ pub(super) struct Pair {
     pub(super) bad_calls: Causes,
     /// The step of its first report.
     pub(super) first: Step,
+    /// Whether a reporter may read the service. Otherwise it cannot have reached it.
+    pub(super) is_credible: bool,
 }
 
 pub(super) type Causes = VecDeque<(Step, Vec<FailureCount>)>;
@@ -61,7 +63,13 @@ impl History {
     }
 
     /// Adds one row of a summary. Returns false if a pair found no room.
-    pub(super) fn add(&mut self, caller: &str, calls: &ServiceCalls, now: Instant) -> bool {
+    pub(super) fn add(
+        &mut self,
+        caller: &str,
+        calls: &ServiceCalls,
+        is_credible: bool,
+        now: Instant,
+    ) -> bool {
         self.origin.get_or_insert(now);
         let step = self.step_at(now);
 
@@ -76,6 +84,7 @@ impl History {
             })
         };
         let pair = Arc::make_mut(self.pairs.entry(key).or_insert_with(new));
+        pair.is_credible |= is_credible;
 
         let routes_before = pair.routes.len();
         pair.add(step, calls, self.size < SIZE_MAX);

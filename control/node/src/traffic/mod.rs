@@ -15,6 +15,7 @@
 //! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
 //! | It is judged for operators | `symptom` finds an `episode`, `diagnosis` its cause; `explain`, `changes` and `problem` tell it |
 //! | It is judged for callers | `verdict`, `verdict_checks` |
+//! | A release asks | `neighborhood` |
 
 mod arrival;
 mod changes;
@@ -32,6 +33,7 @@ mod explain;
 mod histogram;
 mod history;
 mod ledger;
+mod neighborhood;
 mod problem;
 mod processes;
 mod refusals;
@@ -57,6 +59,7 @@ pub use changes::{preceding_change, stays_up};
 pub use clocks::ReportedClock;
 pub use collector::Traffic;
 pub use edges::ReportedEdge;
+pub use neighborhood::{Flow, FlowName, Outcomes, Relation};
 pub use problem::{CallProblem, PrecedingChange, cause_words};
 pub use processes::{ServiceCrashes, WatchedProcess};
 pub use refusals::RefusedReporter;

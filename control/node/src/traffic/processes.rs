@@ -101,7 +101,7 @@ impl Processes {
         let key = (summary.caller.clone(), summary.process.clone());
 
         // A job that has succeeded is in order again.
-        if life.exit.is_some_and(|exit| !exit.is_crash()) {
+        if life.watched && life.exit.is_some_and(|exit| !exit.is_crash()) {
             self.crashes
                 .retain(|it| it.service != summary.caller || it.host != life.host);
         }

@@ -63,7 +63,7 @@ impl TrafficTable {
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
         receipt.diagnoses = true;
-        if let Some(mut stored) = self.admit(summary, now) {
+        if let Some(mut stored) = self.admit(summary, &may_read, now) {
             // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
                 bits << 1 | u128::from(may_read(&calls.service))
@@ -80,7 +80,7 @@ impl TrafficTable {
         self.size -= self.served.remove(&key).map_or(0, |stored| stored.size);
 
         if !summary.served.is_empty()
-            && let Some(stored) = self.admit(summary, now)
+            && let Some(stored) = self.admit(summary, |_| true, now)
         {
             self.served.insert(key, stored);
         }
@@ -120,9 +120,17 @@ impl TrafficTable {
     }
 
     /// Reserves the memory of a summary and adds it to the history; none if the table is full.
-    fn admit(&mut self, mut summary: TrafficSummary, now: Instant) -> Option<StoredSummary> {
+    fn admit(
+        &mut self,
+        mut summary: TrafficSummary,
+        may_read: impl Fn(&str) -> bool,
+        now: Instant,
+    ) -> Option<StoredSummary> {
         for (caller, calls) in rows(&summary) {
-            if !self.history.add(caller, calls, now) {
+            if !self
+                .history
+                .add(caller, calls, may_read(&calls.service), now)
+            {
                 self.note_full(now);
             }
         }

@@ -1,6 +1,7 @@
 //! The calls of some time by their outcome: the unit of the history.
 
 use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
+use callboard_proto::legacy_text::CallStatus;
 
 use super::counts::Counts;
 
@@ -19,6 +20,8 @@ pub(super) struct Tally {
     pub(super) unanswered: f32,
     /// The failed ones that got no connection, and went to a healthy instance instead.
     pub(super) repeated: f32,
+    /// The failed ones whose status may be right, and only differs from that of other instances.
+    pub(super) doubtful: f32,
     /// Those with a status of 4xx that are not counted as failed.
     pub(super) rejected: f32,
     /// The rejected ones with status 401 or 403.
@@ -29,7 +32,7 @@ pub(super) struct Tally {
     pub(super) silences: f32,
     /// The good responses, and the sum of the logarithms of their milliseconds.
     pub(super) timed: f32,
-    logarithms: f32,
+    pub(super) logarithms: f32,
 }
 
 impl Tally {
@@ -38,6 +41,7 @@ impl Tally {
         tally.forbidden = row.forbidden as f32;
         tally.rejected = tally.forbidden + row.not_found as f32 + row.invalid as f32;
         tally.repeated = repeated(service, Some(&row.route)).min(tally.failed);
+        tally.doubtful = doubtful(service, Some(&row.route)).min(tally.lost());
         if let Some(typical_us) = row.typical_us {
             tally.time(row.good() as f32, typical_us as f32);
         }
@@ -59,6 +63,7 @@ impl Tally {
             failed: counted.failed,
             unanswered: counted.unanswered,
             repeated: repeated(row, None).min(counted.failed),
+            doubtful: doubtful(row, None),
             ..*routes
         };
 
@@ -97,6 +102,7 @@ impl Tally {
         self.failed += share * other.failed;
         self.unanswered += share * other.unanswered;
         self.repeated += share * other.repeated;
+        self.doubtful += share * other.doubtful;
         self.rejected += share * other.rejected;
         self.forbidden += share * other.forbidden;
         self.hanging += share * other.hanging;
@@ -151,4 +157,12 @@ fn repeated(service: &ServiceCalls, route: Option<&str>) -> f32 {
     } else {
         0.0
     }
+}
+
+fn doubtful(service: &ServiceCalls, route: Option<&str>) -> f32 {
+    let rows = service.failures.iter().filter(|row| {
+        route.is_none_or(|it| it == row.route)
+            && CallStatus::of_cause(&row.cause).is_some_and(CallStatus::is_doubtful)
+    });
+    rows.map(|row| row.calls as f32).sum()
 }

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::latencies::BUCKETS;
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, CallSample, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINTS_MAX, EdgeState,
-    FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX,
-    SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+    BAD_CALL_ROWS_MAX, CallSample, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX,
+    ENDPOINTS_MAX, EdgeState, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX,
+    SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
 };
 use callboard_proto::name::NAME_MAX;
 
@@ -65,6 +65,7 @@ fn validate_totals(summary: &TrafficSummary) -> Result<(), String> {
     }
 
     let bad_calls = total(|calls| calls.endpoints.iter().map(|at| at.bad_calls.len()).sum());
+    let times = total(|calls| calls.endpoints.iter().map(|at| at.routes.len()).sum());
     for (field, count, max) in [
         (
             "Routes",
@@ -73,6 +74,7 @@ fn validate_totals(summary: &TrafficSummary) -> Result<(), String> {
         ),
         ("Samples", total(|calls| calls.samples.len()), SAMPLES_MAX),
         ("BadCalls", bad_calls, BAD_CALL_ROWS_MAX),
+        ("Routes of Endpoints", times, ENDPOINT_ROUTES_MAX),
     ] {
         if count > max {
             return Err(format!("Invalid {field}: at most {max} in a summary"));
@@ -114,6 +116,9 @@ fn validate_calls(calls: &ServiceCalls) -> Result<(), String> {
     validate_failures("Failures", &calls.failures)?;
     for endpoint in &calls.endpoints {
         validate_failures("BadCalls", &endpoint.bad_calls)?;
+        if !endpoint.routes.iter().all(|row| is_text(&row.route)) {
+            return Err(invalid_rows("Routes of Endpoints", ENDPOINT_ROUTES_MAX));
+        }
     }
 
     if calls.routes.len() > ROUTES_MAX || !calls.routes.iter().all(|row| is_text(&row.route)) {
