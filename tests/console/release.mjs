@@ -37,8 +37,10 @@ await drive(async (page, { expect }) => {
   await dialog.getByText("rising percentages").waitFor();
   await dialog.getByLabel("Steps").fill("20, 50");
   await dialog.getByLabel("Minimum time").fill("1h");
+  await dialog.getByLabel("Routes that are meant to change").fill("GET /old, /v1/**");
   await fits(page, "release-form");
   await confirm("Start");
+  assert.deepEqual((await api("GET", "/v1/release/checkout"))[0].ChangedRoutes, ["/v1/**", "GET /old"]);
   const table = card.getByRole("table", { name: "Old and new version" });
   await table.getByRole("row", { name: "Usable instances 1 of 1 2 of 2" }).waitFor();
   await table.getByRole("row", { name: /^Calls [1-9]\d* [1-9]/ }).waitFor();

@@ -6,8 +6,9 @@ use callboard_proto::ServiceName;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, chain};
 use callboard_proto::filter::Filter;
-use callboard_registry::{Registry, ReleaseMember, Side};
+use callboard_registry::{Registry, ReleaseDetails, ReleaseMember, Side};
 
+use crate::changed_routes::ChangedRoutes;
 use crate::error::Error;
 use crate::fleet::Fleet;
 use crate::plan::{ReleasePlan, validate};
@@ -23,6 +24,7 @@ pub(crate) fn begin(
     registry: &Registry,
     service: &str,
     plan: ReleasePlan,
+    changed: ChangedRoutes,
     state: ReleaseState,
 ) -> Result<Release, Error> {
     let name = ServiceName::parse(service).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -31,7 +33,7 @@ pub(crate) fn begin(
 
     // A service has one release at a time, and the release must own the split of its calls.
     let last = registry.release(service).map(|last| &**last);
-    if let Some(last) = last.filter(|last| repeats(registry, last, &plan, state)) {
+    if let Some(last) = last.filter(|last| repeats(registry, last, &plan, &changed, state)) {
         return Ok(last.clone());
     }
     if let Some(last) = last.filter(|last| matches!(last.state, Running | Paused | Held)) {
@@ -61,6 +63,9 @@ pub(crate) fn begin(
         state,
         reason: "the new instances get no calls yet".to_owned(),
         in_effect: true,
+        details: ReleaseDetails {
+            changed_routes: changed.0,
+        },
         ..Release::default()
     };
     let last = last.filter(|last| last.in_effect);
@@ -106,11 +111,20 @@ pub(crate) fn begin(
 
 /// Whether a request asks for what the last release has done or is doing, as that of a script that
 /// runs twice.
-fn repeats(registry: &Registry, last: &Release, plan: &ReleasePlan, state: ReleaseState) -> bool {
+fn repeats(
+    registry: &Registry,
+    last: &Release,
+    plan: &ReleasePlan,
+    changed: &ChangedRoutes,
+    state: ReleaseState,
+) -> bool {
     let is_same = last.plan.selector() == plan.selector();
     match last.state {
         Prepared => state == Prepared && last.plan == *plan,
-        Running | Paused | Held => last.plan == *plan || is_same && state == Prepared,
+        Running | Paused | Held => {
+            last.plan == *plan && last.details.changed_routes == changed.0
+                || is_same && state == Prepared
+        }
         Promoted if is_same => {
             let fleet = Fleet::read(registry, last);
             // A version names one build, but a tag may be about to name the next.

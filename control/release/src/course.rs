@@ -5,11 +5,13 @@ use std::time::Instant;
 use callboard_proto::duration::GoDuration;
 use callboard_registry::{Figures, Tally};
 
+use crate::changed_routes::advice;
 use crate::crashes::Crashes;
 use crate::evidence::{BothVersions, Calls, Evidence};
 use crate::fleet::Fleet;
 use crate::judge::{Fault, Judgment, judge};
-use crate::pace::{CALLS_MIN, Pace, least_time, pace, seconds_more, skip};
+use crate::neighbors::{Blame, Concern, Effect, Harm, Symptom, Withdrawal};
+use crate::pace::{CALLS_MIN, CALLS_WAIT, Pace, least_time, pace, seconds_more, skip};
 use crate::plan::{deadline, last_comparison};
 use crate::release::ReleaseState::{Aborted, Held, Paused, Promoted};
 use crate::release::{Cause, Release};
@@ -55,13 +57,23 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
         Judgment::Doubt(what) | Judgment::Suspected(what) => Some(what),
         Judgment::Sound => None,
     };
+
+    let next = if let Some(withdrawal) = &evidence.neighbors.withdrawal {
+        course.follow(withdrawal)
+    } else if let Some(next) = course.withdraw() {
+        next
+    } else if release.state == Paused {
+        Next::Wait("a request to resume".to_owned())
+    } else {
+        course.advance(doubt, may_skip)
+    };
     if release.state == Paused {
-        return Next::Wait("a request to resume".to_owned());
+        return next;
     }
 
     // The deadline fails only a release that would have to wait further.
     let deadline = deadline(&release.plan);
-    match course.advance(doubt, may_skip) {
+    match next {
         Next::Wait(what) if now.saturating_duration_since(evidence.started) >= deadline => {
             let reason = format!(
                 "at {} %, the deadline of {} passed while it waited for {what}",
@@ -96,6 +108,15 @@ fn tally(calls: Calls, crashes: &Crashes) -> Tally {
     }
 }
 
+/// What a step waits for because of a harm.
+fn awaited(Concern { harm, .. }: &Concern) -> String {
+    if harm.is_certain {
+        format!("a recovery: {harm}")
+    } else {
+        format!("more calls, to tell whether this lasts: {harm}")
+    }
+}
+
 impl Course<'_> {
     /// Moves the release to its next share of the calls, or promotes it, if the present step is
     /// over. Otherwise says what it waits for.
@@ -127,11 +148,18 @@ impl Course<'_> {
         if *percent == 100 && !self.evidence.has_baseline() {
             return self.compare_again("this leader has seen no calls to the old version");
         }
-        if may_skip && let Some((percent, reason)) = skip(plan, &self.evidence.step, self.now) {
+        let harm = self.concern().map(awaited);
+        if may_skip
+            && harm.is_none()
+            && let Some((percent, reason)) = skip(plan, &self.evidence.step, self.now)
+        {
             return self.step_to(percent, reason);
         }
 
-        match doubt.map_or_else(|| pace(plan, self.evidence, self.now), Pace::Wait) {
+        match doubt
+            .or(harm)
+            .map_or_else(|| pace(plan, self.evidence, self.now), Pace::Wait)
+        {
             Pace::Advance(_, reason) if *percent == 100 => self.promote(reason),
             Pace::Advance(percent, reason) => self.step_to(percent, reason),
             Pace::Wait(what) => Next::Wait(what),
@@ -159,15 +187,93 @@ impl Course<'_> {
         } else if !left.is_zero() {
             Next::Wait(seconds_more(left))
         } else if calls.is_down() && calls.all >= CALLS_MIN {
-            self.fail_for(&Fault {
-                cause: Cause::Errors,
-                text: format!("fails most calls ({calls})"),
-            })
+            self.fail_for(&Fault::new(
+                Cause::Errors,
+                format!("fails most calls ({calls})"),
+            ))
+        } else if let Some(concern) = self
+            .concern()
+            .filter(|it| self.evidence.neighbors.is_new(&it.harm))
+        {
+            Next::Wait(awaited(concern))
         } else {
             self.promote(format!(
                 "stayed up at 100 %, without an old version to compare with (new: {calls})"
             ))
         }
+    }
+
+    /// The harm that keeps the step from ending. A suspicion does so only for a while.
+    fn concern(&self) -> Option<&Concern> {
+        let patience = self.release.plan.step_time.to_std() + CALLS_WAIT;
+        let is_patient = self.now < self.evidence.step.began + patience;
+        self.evidence
+            .neighbors
+            .concern
+            .as_ref()
+            .filter(|it| it.harm.is_certain || is_patient)
+    }
+
+    /// Takes the calls away from the new version, if that can tell whether it causes a harm.
+    fn withdraw(&self) -> Option<Next> {
+        let Concern { harm, blame, .. } = self.concern()?;
+        if !harm.is_certain || *blame == Blame::New || self.fleet.old.usable == 0 {
+            return None;
+        }
+
+        let percent = self.release.percent;
+        Some(self.step_to(
+            0,
+            format!("taking the calls away from the new version, because at {percent} % {harm}"),
+        ))
+    }
+
+    /// Acts on what has become of a harm without the new version.
+    fn follow(
+        &self,
+        Withdrawal {
+            percent,
+            concern,
+            effect,
+            ..
+        }: &Withdrawal,
+    ) -> Next {
+        let harm = &concern.harm;
+        let why = match effect {
+            Effect::Unknown => {
+                return Next::Wait("reports of calls, to tell whether the harm ends".to_owned());
+            }
+            Effect::Stays(present) => {
+                return Next::Wait(format!(
+                    "a recovery: even without calls to the new version, {present}"
+                ));
+            }
+            Effect::Proved => return self.fail_for_harm(harm, *percent),
+            Effect::Ended { .. } => "the harm has ended, perhaps by chance",
+            Effect::Usual => "the harm goes on, and may be older than the release",
+            Effect::OfOld => "the harm goes on, and has shown only at the old version",
+        };
+        self.step_to(*percent, format!("giving the calls back: {why}"))
+    }
+
+    fn fail_for_harm(&self, harm: &Harm, percent: u8) -> Next {
+        let (cause, changed) = match harm.gauge.symptom {
+            Symptom::Failing => (Cause::Errors, None),
+            Symptom::Rejected => (Cause::Route, harm.name.route.clone()),
+            Symptom::Slow => (Cause::Latency, harm.name.route.clone()),
+        };
+        let fault = Fault {
+            cause,
+            text: format!("does harm that comes and goes with its calls: {harm}"),
+            changed: changed.into_iter().collect(),
+        };
+
+        // A release that is held keeps the share of its step.
+        let release = &Release {
+            percent,
+            ..self.release.clone()
+        };
+        Course { release, ..*self }.fail_for(&fault)
     }
 
     /// Goes back from 100 % to where both versions get calls. That relieves the callers, and shows
@@ -191,9 +297,19 @@ impl Course<'_> {
         self.decide(self.release.becoming(Promoted, reason))
     }
 
-    fn fail_for(&self, Fault { cause, text }: &Fault) -> Next {
+    fn fail_for(
+        &self,
+        Fault {
+            cause,
+            text,
+            changed,
+        }: &Fault,
+    ) -> Next {
         let percent = self.release.percent;
-        self.fail(*cause, format!("at {percent} %, the new version {text}"))
+        self.fail(
+            *cause,
+            format!("at {percent} %, the new version {text}{}", advice(changed)),
+        )
     }
 
     /// Aborts the release. It is held at its share instead if the plan asks for that, or if there

@@ -1,13 +1,18 @@
 //! Counts the crashes among the instances of one version.
 //!
-//! Callers avoid a dead instance within a moment, so its crash hardly shows in their calls. A crash
-//! is any sign that an instance which was usable has stopped serving, or was started again.
+//! Callers avoid a dead instance within a moment, so its crash hardly shows in their calls. `run`
+//! reports how its application has ended, and a drain announces a planned stop. At any other
+//! instance, a crash is any sign that it has stopped serving, or was started again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use callboard_proto::api::traffic::ProcessExit;
+
 /// Signs of trouble at one instance within this time are one crash.
 const SAME_CRASH: Duration = Duration::from_secs(10);
+/// How long the report of an end may come after its first sign.
+const DRAIN: Duration = Duration::from_secs(30);
 /// The number of crashes whose time is kept.
 const KEPT: usize = 1000;
 
@@ -20,13 +25,15 @@ pub(crate) struct InstanceStatus {
     pub(crate) key: InstanceKey,
     /// The index of its registration, which reveals a restart between two looks.
     pub(crate) created: u64,
+    /// The mark by which its process names it in a report.
+    pub(crate) owner: Option<String>,
     pub(crate) health: Health,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
-    /// It serves, or drains.
     Usable,
+    Draining,
     /// One of its own checks is critical.
     Failing,
     /// It is in maintenance, or its node has failed. The version is not at fault.
@@ -37,9 +44,9 @@ pub(crate) enum Health {
 pub(crate) struct Crashes {
     instances: BTreeMap<InstanceKey, Instance>,
     /// Oldest first.
-    times: VecDeque<Instant>,
-    /// The instance of the last one.
-    pub(crate) last: Option<InstanceKey>,
+    times: VecDeque<(Instant, InstanceKey)>,
+    /// How the last one ended, if that was reported.
+    last_exit: Option<ProcessExit>,
     /// Since when half of the instances are dead.
     pub(crate) dead_since: Option<Instant>,
 }
@@ -47,11 +54,12 @@ pub(crate) struct Crashes {
 #[derive(Debug)]
 struct Instance {
     created: u64,
+    owner: Option<String>,
     life: Life,
     /// Until when a refused connection belongs to its last start.
     settling_until: Instant,
-    /// When a refused connection last counted as its crash.
-    refused: Option<Instant>,
+    /// When a sign last counted as its crash.
+    guessed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +67,8 @@ enum Life {
     /// It has not been usable yet, or is excused.
     Idle,
     Serving,
+    /// It drains, or has ended as planned.
+    Stopped,
     Crashed,
     /// It was deregistered while it served. That is a crash if it is started again, and otherwise
     /// the service may have been scaled down.
@@ -87,6 +97,7 @@ impl Crashes {
         for instance in absent.values_mut() {
             instance.life = match instance.life {
                 Life::Serving | Life::Deregistered => Life::Deregistered,
+                Life::Stopped => Life::Stopped,
                 _ => Life::DeregisteredAfterCrash,
             };
         }
@@ -113,8 +124,47 @@ impl Crashes {
         };
         if instance.life == Life::Serving && now >= instance.settling_until {
             instance.settling_until = now + SAME_CRASH;
-            instance.refused = Some(now);
+            instance.guessed = Some(now);
             self.record(key, now);
+        }
+    }
+
+    /// Takes the report of how an application has ended, in place of the signs of that end.
+    pub(crate) fn exited(&mut self, owner: &str, exit: ProcessExit, now: Instant) {
+        let mut instances = self.instances.iter_mut();
+        let Some((key, instance)) = instances.find(|(_, it)| it.owner.as_deref() == Some(owner))
+        else {
+            return;
+        };
+
+        let key = key.clone();
+        if let Some(guessed) = instance.guessed.take().filter(|at| now < *at + DRAIN) {
+            self.times
+                .retain(|(at, crashed)| (*at, crashed) != (guessed, &key));
+        }
+        instance.owner = None;
+
+        // An instance that has not served yet may be waiting for what it needs.
+        if instance.life == Life::Idle {
+            return;
+        }
+        instance.life = if exit.is_crash() {
+            Life::Crashed
+        } else {
+            Life::Stopped
+        };
+        if exit.is_crash() {
+            self.record(&key, now);
+            self.last_exit = Some(exit);
+        }
+    }
+
+    /// The instance of the last crash in words, with its end if that is known.
+    pub(crate) fn last(&self) -> String {
+        match (self.times.back(), self.last_exit) {
+            (None, _) => String::new(),
+            (Some((_, (node, id))), None) => format!("{id} on {node}"),
+            (Some((_, (node, id))), Some(exit)) => format!("{id} on {node}, which {exit}"),
         }
     }
 
@@ -122,7 +172,7 @@ impl Crashes {
     pub(crate) fn count(&self, ages: std::ops::Range<Duration>, now: Instant) -> usize {
         self.times
             .iter()
-            .filter(|time| ages.contains(&now.saturating_duration_since(**time)))
+            .filter(|(time, _)| ages.contains(&now.saturating_duration_since(*time)))
             .count()
     }
 
@@ -146,7 +196,8 @@ impl Crashes {
             created: status.created,
             life: Life::Idle,
             settling_until: now,
-            refused: None,
+            owner: None,
+            guessed: None,
         });
 
         // An instance that restarted between two calls of this function has a new registration
@@ -154,19 +205,26 @@ impl Crashes {
         let has_crashed = match instance.life {
             Life::Serving => status.health == Health::Failing || status.created != instance.created,
             Life::Deregistered => true,
-            Life::Idle | Life::Crashed | Life::DeregisteredAfterCrash => false,
+            Life::Idle | Life::Stopped | Life::Crashed | Life::DeregisteredAfterCrash => false,
         };
-        // A caller may have reported the same crash already, as a refused connection.
-        let is_counted = instance.refused.is_some_and(|at| now < at + SAME_CRASH);
+        // Another sign may have shown the same crash already.
+        let is_counted = instance.guessed.is_some_and(|at| now < at + SAME_CRASH);
         if has_crashed && !is_counted {
+            instance.guessed = Some(now);
             self.record(&status.key, now);
         }
 
         // An instance that has not served yet is still starting, and has not crashed.
         let life = match (status.health, instance.life) {
             (Health::Usable, _) => Life::Serving,
-            (Health::Excused, _) | (Health::Failing, Life::Idle) => Life::Idle,
-            (Health::Failing, _) => Life::Crashed,
+            (Health::Excused, _) | (_, Life::Idle) => Life::Idle,
+            (Health::Draining, Life::Serving) | (_, Life::Stopped)
+                if status.created == instance.created =>
+            {
+                Life::Stopped
+            }
+            (_, Life::Stopped) => Life::Idle,
+            (Health::Failing | Health::Draining, _) => Life::Crashed,
         };
         // Callers report the refused connections of a restart seconds after its end. Until
         // `settling_until`, such reports therefore count as no further crash.
@@ -175,6 +233,7 @@ impl Crashes {
         }
         instance.life = life;
         instance.created = status.created;
+        instance.owner.clone_from(&status.owner);
         self.instances.insert(status.key.clone(), instance);
     }
 
@@ -182,8 +241,8 @@ impl Crashes {
         if self.times.len() == KEPT {
             self.times.pop_front();
         }
-        self.times.push_back(now);
-        self.last = Some(key.clone());
+        self.times.push_back((now, key.clone()));
+        self.last_exit = None;
     }
 
     fn count_of(&self, life: Life) -> usize {

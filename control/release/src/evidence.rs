@@ -7,15 +7,19 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::INTERVAL_MS;
 
+use crate::changed_routes::ChangedRoutes;
 use crate::crashes::Crashes;
 use crate::failing::Failing;
+use crate::neighbors::Neighbors;
+use crate::share::Share;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
 pub(crate) const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
 pub(crate) const BASELINE_CALLS: f64 = 20.0;
 /// The number of windows that are kept.
 const KEPT: usize = 720;
-/// The number of rows of bad calls that a version has in a window. Further ones lose their names.
+/// The number of timed routes that a version has in a window, and that of its rows of bad calls.
+/// Further bad calls lose their names.
 const KEPT_ROWS: usize = 48;
 /// The number of routes whose calls and times are kept.
 const KEPT_ROUTES: usize = 256;
@@ -27,8 +31,11 @@ pub(crate) struct Evidence {
     /// What the instances report about their other callers. Those get other shares of the versions,
     /// so they are compared apart.
     pub(crate) of_servers: VecDeque<Window>,
-    /// Both versions together, because callers report no times by instance and route.
     pub(crate) routes: BTreeMap<String, RouteHistory>,
+    pub(crate) changed: ChangedRoutes,
+    /// The calls to the new version that were sent to a page that has moved.
+    pub(crate) moves: Share,
+    pub(crate) neighbors: Neighbors,
     pub(crate) old_crashes: Crashes,
     pub(crate) new_crashes: Crashes,
     pub(crate) old_failing: Failing,
@@ -81,6 +88,8 @@ pub(crate) struct Window {
 pub(crate) struct Side {
     pub(crate) calls: Calls,
     pub(crate) bad: Vec<BadCalls>,
+    /// The times of its successful calls. Earlier SDKs and sidecars report none by route.
+    pub(crate) routes: BTreeMap<String, Times>,
 }
 
 /// The calls that ended badly in one way.
@@ -116,21 +125,11 @@ pub(crate) struct BothVersions {
     pub(crate) new: Calls,
 }
 
-/// The calls to a route in one summary. A histogram gives only bounds of their times.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RouteSample {
-    pub(crate) calls: f64,
-    pub(crate) at_least: Times,
-    pub(crate) at_most: Times,
-}
-
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RouteHistory {
+    /// Of both versions.
     pub(crate) calls: f64,
-    /// The upper bounds of the times below 100 %.
-    pub(crate) before: Times,
-    /// The lower bounds of the times in the present step, if that is at 100 %.
-    pub(crate) at_full_load: Times,
+    pub(crate) old_times: Times,
 }
 
 impl Evidence {
@@ -139,6 +138,9 @@ impl Evidence {
             of_callers: VecDeque::new(),
             of_servers: VecDeque::new(),
             routes: BTreeMap::new(),
+            changed: ChangedRoutes::default(),
+            moves: Share::default(),
+            neighbors: Neighbors::new(now),
             old_crashes: Crashes::default(),
             new_crashes: Crashes::default(),
             old_failing: Failing::default(),
@@ -151,11 +153,14 @@ impl Evidence {
     }
 
     pub(crate) fn begin_step(&mut self, percent: u8, now: Instant) {
+        self.neighbors.begin_step(self.step.percent, percent, now);
+
         // Without a baseline it goes back only to get one, which says nothing about the version.
-        self.has_retreated |= percent < self.step.percent && self.has_baseline();
+        self.has_retreated |= (1..self.step.percent).contains(&percent) && self.has_baseline();
         let follows_full_load = self.step.percent == 100;
-        if follows_full_load {
-            // The old version had no calls by which to show the same fault.
+        if follows_full_load || percent == 0 {
+            // The old version had no calls by which to show the same fault, or the new one will
+            // have none by which to recover.
             self.new_failing = Failing::default();
         }
 
@@ -163,13 +168,16 @@ impl Evidence {
             follows_full_load,
             ..Step::new(self.step.number + 1, percent, now)
         };
-        for route in self.routes.values_mut() {
-            route.at_full_load = Times::default();
-        }
     }
 
     /// Adds the calls of one summary.
     pub(crate) fn add(&mut self, source: Source, old: Side, new: Side, now: Instant) {
+        for (route, times) in &old.routes {
+            if let Some(history) = self.routes.get_mut(route) {
+                history.old_times.add(*times);
+            }
+        }
+
         let step = &mut self.step;
         step.calls.old.add(old.calls);
         step.calls.new.add(new.calls);
@@ -196,16 +204,9 @@ impl Evidence {
         windows[0].new.add(new);
     }
 
-    pub(crate) fn add_route(&mut self, route: &str, sample: RouteSample) {
-        if self.routes.len() >= KEPT_ROUTES && !self.routes.contains_key(route) {
-            return;
-        }
-        let history = self.routes.entry(route.to_owned()).or_default();
-        history.calls += sample.calls;
-        if self.step.percent == 100 {
-            history.at_full_load.add(sample.at_least);
-        } else {
-            history.before.add(sample.at_most);
+    pub(crate) fn add_route(&mut self, route: &str, calls: f64) {
+        if self.routes.len() < KEPT_ROUTES || self.routes.contains_key(route) {
+            self.routes.entry(route.to_owned()).or_default().calls += calls;
         }
     }
 
@@ -278,6 +279,12 @@ impl Window {
 impl Side {
     pub(crate) fn add(&mut self, other: Self) {
         self.calls.add(other.calls);
+        for (route, times) in other.routes {
+            if self.routes.len() < KEPT_ROWS || self.routes.contains_key(&route) {
+                self.routes.entry(route).or_default().add(times);
+            }
+        }
+
         for mut row in other.bad {
             if self.bad.len() >= KEPT_ROWS && self.position_of(&row).is_none() {
                 row.route.clear();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::{Cluster, LeaderTerm};
-use callboard_node::traffic::RefusedReporter;
+use callboard_node::traffic::{RefusedReporter, TrafficTable};
 use callboard_proto::api::query::Consistency;
-use callboard_proto::api::traffic::TrafficSummary;
+use callboard_proto::api::traffic::{ComparedService, TrafficSummary};
 use callboard_registry::{Author, Command, Registry, ReleaseCommand};
 use tracing::{info, warn};
 
@@ -54,9 +54,13 @@ impl Releases {
     }
 
     /// Counts the calls of a traffic summary: all that its process has served, and those to the
-    /// services that it may read.
-    pub fn observe(&self, summary: &TrafficSummary, may_read: impl Fn(&str) -> bool) {
-        self.watches.observe(summary, may_read, Instant::now());
+    /// services that it may read. Returns the services whose times by route it should report.
+    pub fn observe(
+        &self,
+        summary: &TrafficSummary,
+        may_read: impl Fn(&str) -> bool,
+    ) -> Vec<ComparedService> {
+        self.watches.observe(summary, may_read, Instant::now())
     }
 
     /// Takes the reporters whose summaries are refused at present.
@@ -117,7 +121,12 @@ impl Releases {
     ///
     /// # Errors
     /// When the decision cannot be written.
-    pub async fn advance(&self, term: &LeaderTerm, service: &str) -> Result<Option<String>, Error> {
+    pub async fn advance(
+        &self,
+        term: &LeaderTerm,
+        service: &str,
+        traffic: &TrafficTable,
+    ) -> Result<Option<String>, Error> {
         if !self.cluster.reads_releases(Duration::ZERO).await {
             return Ok(None);
         }
@@ -128,6 +137,8 @@ impl Releases {
         };
 
         self.watches.follow(&registry, release, Instant::now());
+        self.watches
+            .look_around(service, || traffic.neighborhood(service), Instant::now());
         let Some(decided) = self.decide(service) else {
             return Ok(None);
         };

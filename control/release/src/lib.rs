@@ -16,7 +16,9 @@
 //! 1. An operator's `request` makes it: `begin` refuses a plan that cannot work.
 //! 2. `watch` collects the `evidence` about both versions of the `fleet`: the calls in each
 //!    `summary`, `crashes`, and `failing` instances.
-//! 3. `judge` compares the versions, and `pace` says when a step has had enough calls and time.
+//! 3. `judge` compares the versions, apart from the `changed_routes`. `neighbors` compares the calls
+//!    around the service with those before the release. `pace` says when a step has had enough calls
+//!    and time.
 //! 4. `course` makes the next state of that: another step, the promotion, or a failure.
 //! 5. `leader` writes it, and `report` shows it with its `notes`.
 //!
@@ -24,6 +26,7 @@
 //! the right one, such as status 404.
 
 mod begin;
+mod changed_routes;
 mod course;
 mod crashes;
 mod error;
@@ -32,6 +35,7 @@ mod failing;
 mod fleet;
 mod judge;
 mod leader;
+mod neighbors;
 mod notes;
 mod pace;
 mod plan;
@@ -40,6 +44,7 @@ mod property_tests;
 mod release;
 mod report;
 mod request;
+mod share;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]
@@ -52,6 +57,7 @@ mod tests;
 mod upgrade;
 mod watch;
 
+pub use changed_routes::ChangedRoutes;
 pub use error::Error;
 pub use leader::Releases;
 pub use plan::ReleasePlan;

@@ -49,8 +49,8 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
     }
     if calls.new.all == 0.0 && is_missed(step) && has_settled(step, now) {
         return Pace::Wait(format!(
-            "a call to the new version: all {} went to the old one, so the callers hash on few \
-             keys or do not follow the split",
+            "a call to the new version: all {} went to the old one, so the callers avoid it, \
+             have few visitors or hash keys, or do not follow the split",
             calls.old.all
         ));
     }

@@ -12,7 +12,7 @@ use crate::fleet::Fleet;
 use crate::plan::ReleasePlan;
 use crate::release::{Release, ReleaseState};
 use crate::request::{Action, act, completed};
-use crate::testing::{Web, configuration, name, plan, registration};
+use crate::testing::{Web, configuration, name, plan, registration, start};
 
 const SEEDS: u64 = 40;
 const EVENTS: usize = 120;
@@ -134,7 +134,7 @@ impl World {
         };
         let action = match self.rng.u8(..12) {
             0 => Action::Prepare(plan),
-            1..4 => Action::Start(plan),
+            1..4 => start(plan),
             4..6 => Action::Abort,
             6 => Action::Promote,
             7 => Action::Clear,

@@ -26,6 +26,9 @@ pub struct ReleaseReport {
     pub service: String,
     /// What was asked for.
     pub plan: ReleasePlan,
+    /// The routes that are meant to change.
+    #[serde(default)]
+    pub changed_routes: Vec<String>,
     /// The decision that is in effect.
     pub current: ReleaseDecision,
     /// Those before it, oldest first; also of earlier releases.
@@ -132,6 +135,7 @@ impl ReleaseReport {
         Self {
             service: release.service.to_string(),
             plan: release.plan.clone(),
+            changed_routes: release.details.changed_routes.clone(),
             current: ReleaseDecision::new(release, release.decision()),
             earlier: earlier(registry, release),
             in_rules: release.in_effect,
@@ -162,7 +166,8 @@ impl ReleaseClock {
     fn new(watched: &ReleaseWatch, now: Instant) -> Self {
         let plan = &watched.release.plan;
         let elapsed = now.saturating_duration_since(watched.evidence.started);
-        let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound;
+        let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound
+            && watched.evidence.neighbors.concern.is_none();
         let step = &watched.evidence.step;
         // Without an old version, the last step needs no calls.
         let left = if watched.fleet.old.usable == 0 && step.percent == 100 {

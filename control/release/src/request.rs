@@ -3,6 +3,7 @@
 use callboard_registry::Registry;
 
 use crate::begin::begin;
+use crate::changed_routes::ChangedRoutes;
 use crate::error::Error;
 use crate::fleet::Fleet;
 use crate::plan::ReleasePlan;
@@ -15,7 +16,7 @@ pub enum Action {
     /// Keeps calls away from the new instances.
     Prepare(ReleasePlan),
     /// Begins the steps.
-    Start(ReleasePlan),
+    Start(ReleasePlan, ChangedRoutes),
     /// Stays at the present step.
     Pause,
     /// Continues a release that is paused or held.
@@ -51,8 +52,12 @@ pub(crate) fn act(
     }
 
     let state = match action {
-        Action::Prepare(plan) => return begin(registry, service, plan, Prepared).map(Some),
-        Action::Start(plan) => return begin(registry, service, plan, Running).map(Some),
+        Action::Prepare(plan) => {
+            return begin(registry, service, plan, ChangedRoutes::default(), Prepared).map(Some);
+        }
+        Action::Start(plan, changed) => {
+            return begin(registry, service, plan, changed, Running).map(Some);
+        }
         Action::Clear => return Ok(last.map(|last| cleared(last))),
         Action::Pause => Paused,
         Action::Resume => Running,

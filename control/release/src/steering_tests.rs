@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 use crate::plan::ReleasePlan;
 use crate::release::ReleaseState::{Aborted, Held, Prepared, Promoted, Running};
 use crate::request::{Action, act};
-use crate::testing::{Web, configuration, plan, registration};
+use crate::testing::{Web, configuration, plan, registration, start};
 use crate::upgrade;
 
 /// With version 2 at 10 %.
 fn running() -> Web {
     let mut web = Web::with(&["1", "2"]);
-    web.act(Action::Start(plan("2"))).unwrap();
+    web.act(start(plan("2"))).unwrap();
     web.step_to(10);
     web
 }
@@ -52,7 +52,7 @@ fn each_step_reaches_callers_and_leaves_the_entries_as_they_were_written() {
     let id = web.release().id;
     web.deploy("2", "2");
     assert_eq!(web.serving(), ["1", "x"]);
-    web.act(Action::Start(plan("2"))).unwrap();
+    web.act(start(plan("2"))).unwrap();
     for (percent, serving) in [(0, "1 x"), (10, "1 2 x"), (50, "1 2 x"), (100, "2 x")] {
         web.step_to(percent);
         assert_eq!(web.serving().join(" "), serving);
@@ -124,7 +124,7 @@ fn a_version_without_calls_gets_none_from_later_releases() {
     web.act(Action::Abort).unwrap();
     for version in 3..=12 {
         let version = version.to_string();
-        web.act(Action::Start(plan(&version))).unwrap();
+        web.act(start(plan(&version))).unwrap();
         web.deploy(&version, &version);
         web.step_to(50);
         assert_eq!(web.serving().len(), 2, "{version}");
@@ -132,7 +132,7 @@ fn a_version_without_calls_gets_none_from_later_releases() {
         assert_eq!(web.serving(), ["1"]);
     }
 
-    web.act(Action::Start(plan("3"))).unwrap();
+    web.act(start(plan("3"))).unwrap();
     web.act(Action::Promote).unwrap();
     web.remove("1");
     assert!(web.stays_in_effect());
@@ -149,8 +149,8 @@ fn a_release_of_the_serving_version_does_not_revive_an_aborted_one() {
     web.act(Action::Abort).unwrap();
     for action in [
         Action::Prepare(plan("1")),
-        Action::Start(plan("1")),
-        Action::Start(by_tag("1")),
+        start(plan("1")),
+        start(by_tag("1")),
     ] {
         let refusal = web.act(action).unwrap_err();
         assert!(refusal.contains("1 gets all calls already"), "{refusal}");
@@ -166,7 +166,7 @@ fn a_release_of_the_serving_version_does_not_revive_an_aborted_one() {
 fn the_old_version_can_be_released_again() {
     let mut web = running();
     web.act(Action::Promote).unwrap();
-    web.act(Action::Start(plan("1"))).unwrap();
+    web.act(start(plan("1"))).unwrap();
     assert_eq!(web.serving(), ["2"]);
     web.act(Action::Promote).unwrap();
     assert_eq!(web.serving(), ["1"]);
@@ -176,7 +176,7 @@ fn the_old_version_can_be_released_again() {
 fn a_tag_names_the_next_canary_too() {
     for is_seen_by_leader in [true, false] {
         let mut web = Web::with(&["1", "canary"]);
-        web.act(Action::Start(by_tag("canary"))).unwrap();
+        web.act(start(by_tag("canary"))).unwrap();
         web.act(Action::Promote).unwrap();
         let first = web.release().id;
         web.deploy("canary", "2");
@@ -200,7 +200,7 @@ fn the_instances_of_two_prepared_releases_are_both_held_back() {
     web.deploy("3", "3");
     assert_eq!(web.serving(), ["1"]);
 
-    web.act(Action::Start(plan("2"))).unwrap();
+    web.act(start(plan("2"))).unwrap();
     web.step_to(10);
     assert_eq!(web.serving(), ["1", "2"]);
     let refusal = act(&web.0, "web", Some(second), Action::Abort).unwrap_err();
@@ -348,9 +348,7 @@ fn what_cannot_work_is_refused_by_name() {
             web.apply(configuration(kind, entry));
         }
         assert!(
-            web.act(Action::Start(plan("2")))
-                .unwrap_err()
-                .contains(cause),
+            web.act(start(plan("2"))).unwrap_err().contains(cause),
             "{cause}"
         );
     }
@@ -380,7 +378,7 @@ fn what_cannot_work_is_refused_by_name() {
     ] {
         assert!(
             Web::with(&["1"])
-                .act(Action::Start(plan))
+                .act(start(plan))
                 .unwrap_err()
                 .contains(cause),
             "{cause}"
@@ -388,7 +386,7 @@ fn what_cannot_work_is_refused_by_name() {
     }
     assert!(
         running()
-            .act(Action::Start(plan("3")))
+            .act(start(plan("3")))
             .unwrap_err()
             .contains("version 2 is running")
     );

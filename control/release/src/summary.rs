@@ -1,49 +1,61 @@
 //! Reads the rows of a traffic summary as evidence.
 
-use callboard_proto::api::traffic::{BOUNDS_US, EndpointCalls, FailureCount, RouteCalls};
+use callboard_proto::api::traffic::{EndpointCalls, FailureCount, OVERDUE_MS};
 use callboard_proto::legacy_text::CallStatus;
 
-use crate::evidence::{BadCalls, Calls, RouteSample, Side, Times};
+use crate::evidence::{BASELINE_CALLS, BadCalls, Calls, Evidence, Side, Times};
+use crate::share::Share;
 
-/// How calls have ended, as far as a release tells the causes apart. A summary names the cause as a
-/// text, in a form that all releases of the SDK share.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CallEnd {
-    HttpStatus(u16),
-    GrpcStatus(u16),
-    /// The process of the instance was not listening.
-    Refused,
-    /// The causes that have found no row of their own in the summary.
-    Unlisted,
-    OtherFailure,
+/// Each redirect to a moved page is followed by a good call. More than this share means a loop.
+const MOVES_MAX: f64 = 2.0 / 3.0;
+/// On a route that takes longer at the old version, an overdue call is only a slow one.
+const QUICK_MS: f64 = 1000.0;
+
+/// The permanent redirects of pages among the calls to an instance.
+pub(crate) fn moves(row: &EndpointCalls) -> Share {
+    let moves = row.bad_calls.iter().filter(|it| is_move(it));
+    Share {
+        bad: moves.map(|it| it.calls as f64).sum(),
+        all: row.calls as f64,
+    }
 }
 
-impl CallEnd {
-    fn of(row: &FailureCount) -> Self {
-        match row.cause.as_str() {
-            FailureCount::NO_CONNECTION | FailureCount::UNREACHABLE => Self::Refused,
-            FailureCount::OTHER => Self::Unlisted,
-            cause => match CallStatus::of_cause(cause) {
-                Some(CallStatus::Http(status)) => Self::HttpStatus(status),
-                Some(CallStatus::Grpc(status)) => Self::GrpcStatus(status),
-                None => Self::OtherFailure,
-            },
-        }
+/// The calls to an instance, in which the responses that a new version may change count as good.
+pub(crate) fn without_intended(row: &EndpointCalls, evidence: &Evidence) -> EndpointCalls {
+    let Evidence {
+        changed,
+        moves,
+        routes,
+        ..
+    } = evidence;
+    let is_loop = moves.bad > MOVES_MAX * moves.all.max(BASELINE_CALLS);
+    let is_intended = |it: &FailureCount| {
+        is_doubtful(it) && changed.contains(&it.route) || is_move(it) && !is_loop
+    };
+
+    let mut row = row.clone();
+    let intended = total(row.bad_calls.iter().filter(|it| is_intended(it)));
+    if intended > 0 {
+        // A balancer that has not learned of the release may have counted them as errors.
+        row.bad_calls.retain(|it| !is_intended(it));
+        let failed = total(row.bad_calls.iter().filter(|it| !is_doubtful(it)));
+        row.errors = row
+            .errors
+            .saturating_sub(intended)
+            .max(failed.saturating_sub(row.unanswered));
+        row.bad = row.bad.map(|bad| bad.saturating_sub(intended));
+        row.ejected = None;
     }
 
-    /// Whether the response may be the right one. A balancer holds it against an endpoint only if
-    /// its peers do not have it.
-    fn is_doubtful(self) -> bool {
-        match self {
-            Self::HttpStatus(status) => status < 500,
-            // All but UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE and
-            // DATA_LOSS.
-            Self::GrpcStatus(status) => !matches!(status, 2 | 4 | 8 | 13..=15),
-            // The causes without a row are mostly those that come last, which are the doubtful.
-            Self::Unlisted => true,
-            Self::Refused | Self::OtherFailure => false,
+    for times in row.routes.iter_mut().filter(|it| it.overdue > 0) {
+        let old_ms = routes
+            .get(&times.route)
+            .and_then(|it| it.old_times.typical_ms());
+        if changed.contains(&times.route) || old_ms > Some(QUICK_MS) {
+            times.overdue = 0;
         }
     }
+    row
 }
 
 /// The calls to one instance.
@@ -51,7 +63,7 @@ pub(crate) fn side(row: &EndpointCalls) -> Side {
     let failed = row.errors.saturating_add(row.unanswered) as f64;
     let mut bad: Vec<_> = row.bad_calls.iter().map(named).collect();
 
-    // Redirects have no rows, a full summary leaves rows out, and earlier releases send none.
+    // A full summary leaves rows out, and earlier releases send none, or none for redirects.
     let listed: f64 = bad.iter().map(|row| row.calls).sum();
     let unlisted_failed = (failed - listed).max(0.0);
     let unlisted_doubtful = row.bad.unwrap_or(0) as f64 - listed - unlisted_failed;
@@ -65,6 +77,21 @@ pub(crate) fn side(row: &EndpointCalls) -> Side {
         }
     }
 
+    // An overdue call is doubtful, because it may be a long poll.
+    for times in row.routes.iter().filter(|it| it.overdue > 0) {
+        bad.push(BadCalls {
+            route: times.route.clone(),
+            cause: format!("no response for {} s", OVERDUE_MS / 1000),
+            is_doubtful: true,
+            calls: times.overdue as f64,
+        });
+    }
+    let timed = row.routes.iter().filter(|it| !it.route.is_empty());
+    let routes = timed.filter_map(|it| {
+        let times = Times::new(it.successes as f64, milliseconds(it.typical_us?.into()));
+        Some((it.route.clone(), times))
+    });
+
     // A call may begin in one summary and end in the next.
     let all = (row.calls as f64).max(bad.iter().map(|row| row.calls).sum());
     let times = row.typical_us.map_or_else(Times::default, |micros| {
@@ -73,36 +100,45 @@ pub(crate) fn side(row: &EndpointCalls) -> Side {
     Side {
         calls: Calls { all, failed, times },
         bad,
+        routes: routes.collect(),
     }
-}
-
-/// The calls to a route, with the bounds that the buckets of its histogram put on their times.
-pub(crate) fn route_sample(row: &RouteCalls) -> RouteSample {
-    let mut sample = RouteSample {
-        calls: row.calls as f64,
-        ..RouteSample::default()
-    };
-    for (bucket, count) in row.durations.iter().enumerate() {
-        let lower = bucket.checked_sub(1).map_or(0, |below| BOUNDS_US[below]);
-        let upper = BOUNDS_US.get(bucket).copied().unwrap_or(2 * lower);
-        let count = *count as f64;
-        sample.at_least.add(Times::new(count, milliseconds(lower)));
-        sample.at_most.add(Times::new(count, milliseconds(upper)));
-    }
-    sample
 }
 
 /// Whether the process of the instance was not listening.
 pub(crate) fn was_refused(row: &EndpointCalls) -> bool {
-    let mut ends = row.bad_calls.iter().map(CallEnd::of);
-    ends.any(|end| end == CallEnd::Refused)
+    let mut causes = row.bad_calls.iter().map(|it| it.cause.as_str());
+    causes.any(|cause| {
+        matches!(
+            cause,
+            FailureCount::NO_CONNECTION | FailureCount::UNREACHABLE
+        )
+    })
+}
+
+pub(crate) fn is_doubtful(row: &FailureCount) -> bool {
+    // The causes without a row are mostly those that come last, which are the doubtful.
+    row.cause == FailureCount::OTHER
+        || CallStatus::of_cause(&row.cause).is_some_and(CallStatus::is_doubtful)
+}
+
+fn is_move(row: &FailureCount) -> bool {
+    // After status 301, a client turns a POST into a GET. A full table has rows without a route.
+    let method = row.route.split(' ').next();
+    match CallStatus::of_cause(&row.cause) {
+        Some(CallStatus::Http(301)) => matches!(method, Some("GET" | "HEAD" | "")),
+        status => status == Some(CallStatus::Http(308)),
+    }
+}
+
+fn total<'a>(rows: impl Iterator<Item = &'a FailureCount>) -> u64 {
+    rows.map(|row| row.calls).fold(0, u64::saturating_add)
 }
 
 fn named(row: &FailureCount) -> BadCalls {
     BadCalls {
         route: row.route.clone(),
         cause: row.cause.clone(),
-        is_doubtful: CallEnd::of(row).is_doubtful(),
+        is_doubtful: is_doubtful(row),
         calls: row.calls as f64,
     }
 }

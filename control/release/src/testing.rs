@@ -17,6 +17,7 @@ use callboard_registry::{
 };
 use serde_json::Value;
 
+use crate::changed_routes::ChangedRoutes;
 use crate::fleet::Fleet;
 use crate::plan::ReleasePlan;
 use crate::release::{Release, following};
@@ -32,6 +33,10 @@ pub(crate) fn plan(version: &str) -> ReleasePlan {
         steps: vec![10, 50],
         ..ReleasePlan::default()
     }
+}
+
+pub(crate) fn start(plan: ReleasePlan) -> Action {
+    Action::Start(plan, ChangedRoutes::default())
 }
 
 pub(crate) fn name() -> ServiceName {

@@ -1,7 +1,11 @@
 //! The course of releases in a registry, by the summaries and checks that the leader sees.
 
+mod changes;
+mod neighbors;
+
 use std::time::{Duration, Instant};
 
+use callboard_node::traffic::Traffic;
 use callboard_proto::CheckStatus::{Critical, Passing};
 use callboard_proto::api::traffic::TrafficSummary;
 use serde_json::{Value, json};
@@ -12,13 +16,14 @@ use crate::release::ReleaseState::{self, Aborted, Held, Paused, Promoted, Runnin
 use crate::release::{Cause, Release};
 use crate::report::ReleaseReport;
 use crate::request::Action;
-use crate::testing::{Web, plan, registration};
+use crate::testing::{Web, plan, registration, start};
 use crate::watch::Watches;
 
 /// A release from version 1 to version 2, whose instances are on nodes of these names.
 struct Trial {
     web: Web,
     watches: Watches,
+    traffic: Traffic,
     now: Instant,
     began: Instant,
 }
@@ -59,12 +64,17 @@ impl Trial {
         Self::of(Web::with(&["1", "2"]), plan)
     }
 
-    fn of(mut web: Web, plan: ReleasePlan) -> Self {
-        web.act(Action::Start(plan)).unwrap();
+    fn of(web: Web, plan: ReleasePlan) -> Self {
+        Self::after(web, start(plan))
+    }
+
+    fn after(mut web: Web, request: Action) -> Self {
+        web.act(request).unwrap();
         let now = Instant::now();
         let mut trial = Self {
             web,
             watches: Watches::default(),
+            traffic: Traffic::default(),
             now,
             began: now,
         };
@@ -93,6 +103,9 @@ impl Trial {
 
     fn turn(&mut self) {
         self.watches.follow(&self.web.0, &self.release(), self.now);
+        let table = self.traffic.at(self.now);
+        self.watches
+            .look_around("web", || table.neighborhood("web"), self.now);
         let decision = self.watches.with("web", |watched| {
             let it = watched.filter(|it| it.release.state.is_guarded())?;
             Some(next(&it.release, &it.fleet, &it.evidence, self.now))
@@ -110,9 +123,10 @@ impl Trial {
         }
     }
 
-    fn observe(&self, summary: Value) {
+    fn observe(&mut self, summary: Value) {
         let summary: TrafficSummary = serde_json::from_value(summary).unwrap();
         self.watches.observe(&summary, |_| true, self.now);
+        self.traffic.put(summary, |_| true, self.now);
     }
 
     fn calls(&self, period: Period<'_>) -> [Value; 2] {
@@ -291,24 +305,6 @@ fn a_fault_at_full_load_is_compared_again_and_then_aborts() {
 }
 
 #[test]
-fn a_slow_route_shows_at_full_load() {
-    let mut trial = Trial::start(plan("2"));
-    while trial.state().0 == Running {
-        // A route with 5 % of the calls takes 20 ms at the old version, and 2 s at the new one.
-        let at_new = u64::from(trial.state().1) / 2;
-        let mut durations = [0; 16];
-        durations[5] = 50 - at_new;
-        durations[11] = at_new;
-        let route = json!({"Route": "GET /a", "Calls": 50, "Durations": durations});
-        let calls = json!({"Service": "web", "Endpoints": trial.calls(&equal), "Routes": [route]});
-        trial.observe(json!({"Caller": "shop", "Services": [calls]}));
-        trial.wait(5);
-    }
-    let reason = trial.release().reason;
-    assert!(reason.contains("is slower on GET /a"), "{reason}");
-}
-
-#[test]
 fn a_new_leader_at_full_load_compares_again() {
     let mut trial = Trial::start(plan("2"));
     trial.until(|state| state == (Running, 100), &equal);
@@ -319,7 +315,7 @@ fn a_new_leader_at_full_load_compares_again() {
 }
 
 #[test]
-fn every_kind_of_restart_counts_as_a_crash() {
+fn a_restart_without_a_drain_or_a_report_counts_as_a_crash() {
     let restarts: [fn(&mut Trial); 4] = [
         |trial| {
             trial.web.apply(registration("2", "2", Critical));

@@ -6,19 +6,21 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use callboard_node::traffic::RefusedReporter;
-use callboard_proto::api::traffic::{ServiceCalls, TrafficSummary};
+use callboard_node::traffic::{Flow, RefusedReporter};
+use callboard_proto::api::agent::OWNER_META;
+use callboard_proto::api::traffic::{ComparedService, ProcessLife, ServiceCalls, TrafficSummary};
 use callboard_proto::check::SERVICE_MAINTENANCE;
 use callboard_proto::condition::Phase;
 use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName, ports};
 use callboard_registry::Registry;
 use parking_lot::Mutex;
 
+use crate::changed_routes::ChangedRoutes;
 use crate::crashes::{Crashes, Health, InstanceKey, InstanceStatus};
 use crate::evidence::{Evidence, Side, Source, WINDOW};
 use crate::fleet::{Fleet, Group};
 use crate::release::{Release, ReleaseState};
-use crate::summary;
+use crate::{neighbors, summary};
 
 /// How long the report of a caller that does not mark its requests keeps out those of servers.
 const UNMARKED: Duration = WINDOW.saturating_mul(3);
@@ -62,6 +64,8 @@ impl Watches {
                 if last.release.started_ms != release.started_ms {
                     fresh.evidence.started = started;
                 }
+            } else {
+                fresh.evidence.neighbors.baseline = last.evidence.neighbors.baseline;
             }
         }
 
@@ -86,16 +90,52 @@ impl Watches {
         watches.insert(key, fresh);
     }
 
+    /// Shows a release the calls around its service, if it needs them.
+    pub(crate) fn look_around(
+        &self,
+        service: &str,
+        flows: impl FnOnce() -> Vec<Flow>,
+        now: Instant,
+    ) {
+        let is_needed = self.with(service, |watched| {
+            watched.is_some_and(|it| match it.release.state {
+                ReleaseState::Prepared => it.evidence.neighbors.needs_baseline(&it.release, now),
+                state => state.is_guarded(),
+            })
+        });
+        if !is_needed {
+            return;
+        }
+
+        // They are read without the lock, for which every summary would wait.
+        let flows = flows();
+        if let Some(watched) = self.0.lock().get_mut(&key_of(service)) {
+            neighbors::look(&watched.release, &mut watched.evidence, &flows, now);
+        }
+    }
+
     /// Counts the calls that a process has served, and its calls to the services that it may read.
+    /// Returns those of these services whose versions are being compared, or soon will be.
     pub(crate) fn observe(
         &self,
         summary: &TrafficSummary,
         may_read: impl Fn(&str) -> bool,
         now: Instant,
-    ) {
+    ) -> Vec<ComparedService> {
         let mut watches = self.0.lock();
         if watches.is_empty() {
-            return;
+            return Vec::new();
+        }
+
+        if let Some(ProcessLife {
+            owner: Some(owner),
+            exit: Some(exit),
+            ..
+        }) = &summary.life
+            && let Some(watched) = watches.get_mut(&key_of(&summary.caller))
+        {
+            watched.evidence.old_crashes.exited(owner, *exit, now);
+            watched.evidence.new_crashes.exited(owner, *exit, now);
         }
 
         for calls in &summary.services {
@@ -113,6 +153,17 @@ impl Watches {
                 watched.count(Source::Servers, &served.calls, now);
             }
         }
+
+        let served = summary.served.iter().map(|row| &row.calls);
+        let services = summary
+            .services
+            .iter()
+            .chain(served)
+            .map(|calls| &calls.service);
+        services
+            .filter(|service| may_read(service))
+            .filter_map(|service| watches.get(&key_of(service))?.compared(service))
+            .collect()
     }
 
     /// Takes the reporters whose summaries the leader refuses at present.
@@ -158,11 +209,24 @@ impl ReleaseWatch {
             fleet: Fleet::read(registry, release),
             evidence: Evidence {
                 started: now.checked_sub(age).unwrap_or(now),
+                changed: ChangedRoutes(release.details.changed_routes.clone()),
                 ..Evidence::new(release.percent, now)
             },
             earlier_callers: BTreeSet::new(),
             unmarked: HashMap::new(),
         }
+    }
+
+    fn compared(&self, service: &str) -> Option<ComparedService> {
+        let Release { state, details, .. } = &self.release;
+        if !state.is_guarded() && *state != ReleaseState::Prepared {
+            return None;
+        }
+
+        let mut compared = ComparedService::default();
+        service.clone_into(&mut compared.service);
+        compared.changed_routes.clone_from(&details.changed_routes);
+        Some(compared)
     }
 
     fn note_caller(&mut self, summary: &TrafficSummary, calls: &ServiceCalls, now: Instant) {
@@ -188,7 +252,7 @@ impl ReleaseWatch {
 
     /// Adds the calls that one caller or server has reported for the service to the evidence of the
     /// release, each under the version of the instance that it reached.
-    fn count(&mut self, source: Source, calls: &ServiceCalls, now: Instant) {
+    pub(crate) fn count(&mut self, source: Source, calls: &ServiceCalls, now: Instant) {
         // At 0 % there is nothing to compare, and a decided release needs no evidence.
         let Release { state, percent, .. } = self.release;
         if percent == 0 || !state.is_guarded() && state != ReleaseState::Held {
@@ -201,7 +265,13 @@ impl ReleaseWatch {
         for row in &calls.endpoints {
             let key = (row.node.clone(), row.id.clone());
             let evidence = &mut self.evidence;
-            let (side, crashes, failing) = if self.fleet.new.keys.contains(&key) {
+            let is_new = self.fleet.new.keys.contains(&key);
+            if is_new {
+                evidence.moves.add(summary::moves(row));
+            }
+            let row = &summary::without_intended(row, evidence);
+
+            let (side, crashes, failing) = if is_new {
                 (
                     &mut new,
                     &mut evidence.new_crashes,
@@ -229,11 +299,10 @@ impl ReleaseWatch {
             return;
         }
 
-        self.evidence.add(source, old, new, now);
         for row in &calls.routes {
-            self.evidence
-                .add_route(&row.route, summary::route_sample(row));
+            self.evidence.add_route(&row.route, row.calls as f64);
         }
+        self.evidence.add(source, old, new, now);
     }
 }
 
@@ -268,24 +337,29 @@ fn status_of(registry: &Registry, key: &InstanceKey) -> Option<InstanceStatus> {
     Some(InstanceStatus {
         key: key.clone(),
         created: instance.created.0,
+        owner: instance.meta.get(OWNER_META).map(ToString::to_string),
         health: health(registry, &node, instance),
     })
 }
 
 fn health(registry: &Registry, node: &NodeName, instance: &Instance) -> Health {
-    let critical = registry
+    let checks = registry
         .checks_of(node, &InstanceId::none())
         .chain(registry.checks_of(node, &instance.id))
-        .filter(|check| check.status == CheckStatus::Critical && !check.is_hold());
+        .filter(|check| !check.is_hold());
 
     let mut health = Health::Usable;
-    for check in critical {
-        if check.id.as_str().starts_with(SERVICE_MAINTENANCE) || check.instance.is_none() {
+    for check in checks {
+        let is_critical = check.status == CheckStatus::Critical;
+        if is_critical
+            && (check.id.as_str().starts_with(SERVICE_MAINTENANCE) || check.instance.is_none())
+        {
             return Health::Excused;
         }
-        // A sidecar also drains when its application has crashed. Only what follows tells that from
-        // a planned stop.
-        if check.details.condition.phase != Phase::Draining {
+
+        if check.details.condition.phase == Phase::Draining {
+            health = Health::Draining;
+        } else if is_critical && health == Health::Usable {
             health = Health::Failing;
         }
     }

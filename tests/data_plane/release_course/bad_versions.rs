@@ -7,6 +7,7 @@ use callboard_tests::http::Http;
 use callboard_tests::process::Process;
 use callboard_tests::wait;
 
+use super::shop::{ANY_TIME, HALF, Shop};
 use super::site::{Application, Caller, LIMIT, SHORT, Site, assert_ends, passing, until_printed};
 
 /// A step that only a fault ends.
@@ -31,13 +32,17 @@ fn an_instance_that_crashes_and_restarts_aborts_the_release() {
     let mut release = site.release(ONE_LONG_STEP);
 
     // As a supervisor does. The application itself answers every call.
-    let line = format!("run {} -- sleep 3", beside(&new, "2"));
+    let line = format!("run {} -- sh -c", beside(&new, "2"));
     wait::until_true("the end of the release", LIMIT, || {
-        Process::start(&mut site.sidecar(&line)).wait(LIMIT);
+        Process::start(site.sidecar(&line).arg("sleep 3; exit 2")).wait(LIMIT);
         !release.is_alive()
     });
     let reason = "is aborted: at 25 %, the new version crashes or fails its checks";
-    assert_ends(&mut release, 8, &[reason, "last web-2 on"]);
+    assert_ends(
+        &mut release,
+        8,
+        &[reason, "last web-2 on", "which exited with 2"],
+    );
 }
 
 #[test]
@@ -139,6 +144,28 @@ fn a_version_that_breaks_under_full_load_is_aborted() {
     let flags = "-steps 50 -step-time 1s -step-calls 100 -max-slowdown 1000";
     let parts = ["is running at 100 %", "is aborted", "status 503"];
     assert_ends(&mut site.release(flags), 8, &parts);
+}
+
+#[test]
+#[ignore = "needs Node.js: cargo verify"]
+fn a_route_that_hangs_for_longer_than_the_steps_aborts_the_release() {
+    let shop = Shop::open("", "hangs-in-checkout");
+    assert_ends(
+        &mut shop.release(&[HALF, ANY_TIME]),
+        8,
+        &["is aborted", "with no response for 5 s on GET /checkout"],
+    );
+}
+
+#[test]
+#[ignore = "needs Node.js: cargo verify"]
+fn a_redirect_to_a_login_is_named() {
+    let shop = Shop::open("", "asks-for-login");
+    let parts = [
+        "with status 302 on GET /checkout",
+        "add -changed-route 'GET /checkout'",
+    ];
+    assert_ends(&mut shop.release(&[HALF, ANY_TIME]), 8, &parts);
 }
 
 #[test]

@@ -2,6 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
 mod bad_versions;
+mod good_versions;
+mod neighbors;
 mod scripts;
+mod shop;
 mod site;
 mod waiting;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use callboard_cluster::LeaderTerm;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
-use callboard_release::{Action, Error, ReleasePlan, ReleaseReport, Releases};
+use callboard_release::{Action, ChangedRoutes, Error, ReleasePlan, ReleaseReport, Releases};
 use http::Method;
 use tracing::warn;
 
@@ -45,6 +45,12 @@ const ACTIONS: &[Parameter] = &[
     parameter("abort", "Give all calls to the old instances", Value::Flag),
 ];
 
+const CHANGED: &[Parameter] = &[parameter(
+    "changed-route",
+    "At the start: a route that is meant to change, such as `GET /old` or `/v1/**`",
+    Value::Texts,
+)];
+
 const ID: &[Parameter] = &[parameter(
     "id",
     "Only the release with this id; a write is refused if a later one has begun",
@@ -69,7 +75,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Refused)
     .at_primary()
-    .with(&[ACTIONS, ID])
+    .with(&[ACTIONS, CHANGED, ID])
     .accepts(maybe::<ReleasePlan>())
     .returns(schema_of::<ReleaseReport>())
     .marked(Mark::Extension)
@@ -144,7 +150,17 @@ fn id(call: &Call<'_>) -> Result<Option<u64>, Failure> {
 }
 
 async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
-    exclusive(call, &["prepare", "pause", "resume", "promote", "abort"])?;
+    exclusive(
+        call,
+        &[
+            "prepare",
+            "pause",
+            "resume",
+            "promote",
+            "abort",
+            "changed-route",
+        ],
+    )?;
     let plain = [
         ("pause", Action::Pause),
         ("resume", Action::Resume),
@@ -159,7 +175,11 @@ async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
     Ok(if call.params.has("prepare") {
         Action::Prepare(plan)
     } else {
-        Action::Start(plan)
+        let changed = ChangedRoutes::parse(call.params.all("changed-route"));
+        Action::Start(
+            plan,
+            changed.map_err(|error| Failure::BadRequest(error.to_string()))?,
+        )
     })
 }
 
@@ -211,7 +231,9 @@ async fn advance_each(
 ) -> BTreeSet<String> {
     let mut failing = BTreeSet::new();
     for service in services {
-        let advance = api.releases.advance(term, &service);
+        let number = api.cluster.leadership().borrow().term;
+        let traffic = api.traffic.lock().in_term(number).at(Instant::now());
+        let advance = api.releases.advance(term, &service, &traffic);
         match api.stop.run_until_cancelled(advance).await {
             Some(Ok(Some(decision))) => audit(api, service, decision),
             Some(Err(error)) => {

@@ -237,13 +237,14 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     let term = call.api.cluster.leadership().borrow().term;
     let access = call.access()?;
     let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);
-    call.api.releases.observe(&summary, may_read);
-    let receipt = call
+    let compared = call.api.releases.observe(&summary, may_read);
+    let mut receipt = call
         .api
         .traffic
         .lock()
         .in_term(term)
         .put(summary, may_read, Instant::now());
+    receipt.compared = compared;
     Ok(json(&receipt, call.pretty()))
 }
 

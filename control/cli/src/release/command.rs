@@ -127,6 +127,10 @@ pub(crate) struct Start {
         default_value_t = ReleasePlan::default().warm_up
     )]
     warm_up: GoDuration,
+    /// Route that is meant to change its status or its time, for example 'GET /old' or '/v1/**';
+    /// its failures still count. Can be repeated
+    #[arg(long, value_name = "ROUTE")]
+    changed_route: Vec<String>,
     /// Fail a release that is undecided after this time; by default 30m more than its steps take
     #[arg(long, value_name = "TIME", value_parser = GoDuration::parse)]
     deadline: Option<GoDuration>,
@@ -258,6 +262,7 @@ async fn start(flags: Start) -> CommandResult {
         max_errors,
         max_slowdown,
         warm_up,
+        changed_route,
         deadline,
         hold,
         detach,
@@ -279,7 +284,10 @@ async fn start(flags: Start) -> CommandResult {
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
     let api = of.client.api()?;
     let doing = "starting the release";
-    let target = Target::of(ROUTE, &of.service);
+    let mut target = Target::of(ROUTE, &of.service);
+    for route in &changed_route {
+        target = target.parameter("changed-route", route);
+    }
     let report: ReleaseReport = decode(doing, &api.put_json(doing, target, &json!(plan)).await?)?;
 
     if report.current.state == ReleaseState::Promoted {

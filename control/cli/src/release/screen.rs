@@ -75,10 +75,18 @@ fn minutes(seconds: u64) -> String {
 
 fn headline(
     ReleaseReport {
-        service, current, ..
+        service,
+        current,
+        earlier,
+        ..
     }: &ReleaseReport,
 ) -> String {
-    let share = if current.percent > 0 && current.state != ReleaseState::Promoted {
+    // A release that takes the calls back from the new version is running too.
+    let has_had_calls = earlier
+        .iter()
+        .any(|it| it.release == current.release && it.percent > 0);
+    let has_share = current.percent > 0 || current.state.is_guarded() && has_had_calls;
+    let share = if has_share && current.state != ReleaseState::Promoted {
         format!(" at {} %", current.percent)
     } else {
         String::new()
@@ -91,6 +99,12 @@ fn headline(
 pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
     let id = report.current.release;
     print_line(format!("{} (id {id})", headline(report)))?;
+    if !report.changed_routes.is_empty() {
+        print_line(format!(
+            "  routes that are meant to change: {}",
+            report.changed_routes.join(", ")
+        ))?;
+    }
     if let Some(what) = &report.waiting {
         print_line(waiting(report, what))?;
     }

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::finding::{Against, CERTAIN, Fault, Finding, SUSPICIOUS};
-use super::scope::{Counts, Scope, Share, scopes};
+use super::scope::{Counts, Scope, scopes};
 use crate::evidence::{BASELINE_CALLS, BothVersions, Evidence, Source};
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
+use crate::share::Share;
 
 /// The new version may have this multiple of the old one's bad calls, because a common fault does
 /// not hit all alike.
-pub(super) const COMMON_MARGIN: f64 = 1.3;
+pub(crate) const COMMON_MARGIN: f64 = 1.3;
 /// What a route needs beyond [`CERTAIN`], because each of many routes is a chance to be wrong.
 const MANY_ROUTES: f64 = 2.0;
 /// With fewer bad calls, a route is not suspected, and fails no release.
@@ -18,6 +19,8 @@ const SUSPECTED_ROUTE_CALLS: f64 = 3.0;
 const ROUTE_CALLS: f64 = 5.0;
 /// Doubtful calls must appear in this many windows, so that one burst of a scanner aborts nothing.
 const DOUBTFUL_WINDOWS: usize = 3;
+/// The number of changed routes that a fault names.
+const NAMED_ROUTES: usize = 4;
 
 /// The newest windows, up to some length.
 #[derive(Debug, Clone, Copy, Default)]
@@ -257,7 +260,16 @@ impl Comparison<'_> {
             let calls = BothVersions::of(windows.iter().map(|counts| counts.window));
             (Cause::Errors, format!("fails more often ({calls}){mostly}"))
         };
-        Fault { cause, text }
+        let changed = if self.scope.with_doubtful {
+            changed_routes(windows, stretch)
+        } else {
+            Vec::new()
+        };
+        Fault {
+            cause,
+            text,
+            changed,
+        }
     }
 
     /// Names the cause and the route that the new version has most in excess of the old one.
@@ -287,6 +299,57 @@ impl Comparison<'_> {
             None => String::new(),
         }
     }
+}
+
+/// The routes whose doubtful calls are far more frequent at the new version, the clearest first.
+fn changed_routes(windows: &[Counts<'_>], stretch: &Stretch) -> Vec<String> {
+    let mut by_route = BTreeMap::<&str, [f64; 2]>::new();
+    for counts in windows {
+        for (version, side) in [&counts.window.old, &counts.window.new]
+            .into_iter()
+            .enumerate()
+        {
+            for row in side
+                .bad
+                .iter()
+                .filter(|row| row.is_doubtful && !row.route.is_empty())
+            {
+                by_route.entry(&row.route).or_default()[version] += row.calls;
+            }
+        }
+    }
+
+    let mut scored: Vec<_> = by_route
+        .into_iter()
+        .filter(|(_, [_, new])| *new >= SUSPECTED_ROUTE_CALLS)
+        .map(|(route, [old, new])| {
+            let old = Share {
+                bad: old,
+                ..stretch.old
+            };
+            (
+                Share {
+                    bad: new,
+                    ..stretch.new
+                }
+                .score_above(old),
+                route,
+            )
+        })
+        .collect();
+    scored.sort_by(|one, other| other.0.total_cmp(&one.0));
+
+    let score_min = scored
+        .first()
+        .map_or(0.0, |(best, _)| best / 2.0)
+        .max(SUSPICIOUS);
+    let clear = scored
+        .into_iter()
+        .take_while(|(score, _)| *score >= score_min);
+    clear
+        .take(NAMED_ROUTES)
+        .map(|(_, route)| route.to_owned())
+        .collect()
 }
 
 /// How unlikely it is that bad calls fall on the versions as they did, if their rates are equal.

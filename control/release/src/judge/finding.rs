@@ -3,7 +3,9 @@
 use crate::release::Cause;
 
 /// Chance reaches this score in about one of 100,000 looks.
-pub(super) const CERTAIN: f64 = 9.0;
+pub(crate) const CERTAIN: f64 = 9.0;
+/// From this score on, a suspicion is a strong one.
+pub(crate) const LIKELY: f64 = 4.0;
 /// From this score on, a step waits for more calls.
 pub(super) const SUSPICIOUS: f64 = 2.0;
 
@@ -27,6 +29,18 @@ pub(crate) struct Fault {
     pub(crate) cause: Cause,
     /// What the new version does, with the numbers: `is slower (…)`.
     pub(crate) text: String,
+    /// The routes whose change explains it, and may be intended.
+    pub(crate) changed: Vec<String>,
+}
+
+impl Fault {
+    pub(crate) fn new(cause: Cause, text: String) -> Self {
+        Self {
+            cause,
+            text,
+            changed: Vec::new(),
+        }
+    }
 }
 
 /// The result of a test that has a score of at least [`SUSPICIOUS`].

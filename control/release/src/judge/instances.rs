@@ -9,6 +9,7 @@ use crate::evidence::{BASELINE_CALLS, BothVersions, Evidence, WINDOW};
 use crate::failing::Failing;
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
+use crate::summary::is_doubtful;
 
 /// An instance is broken when it has failed so many calls in a row, over so much time.
 const BROKEN_CALLS: u64 = 5;
@@ -46,9 +47,11 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
         Some(last) => format!(", with {} on {}", last.cause, last.route),
         None => String::new(),
     };
+    let doubtful = worst.cause.iter().filter(|last| is_doubtful(last));
     let fault = Fault {
         cause: Cause::Errors,
         text: format!("fails more often ({id} on {node} {failed}){cause}"),
+        changed: doubtful.map(|last| last.route.clone()).collect(),
     };
 
     // Below 100 %, a broken instance fails the release only if the old version has had enough calls

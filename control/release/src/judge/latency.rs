@@ -1,20 +1,27 @@
-//! Whether the new version is slower than the old one, once it has had the calls to warm up.
-//!
-//! The logarithms of the latencies are compared, assuming a standard deviation of 1: a 99th
-//! percentile at ten times the median.
+//! Whether the new version is slower than the old one, once it has had the calls to warm up: on all
+//! routes together, and on single ones.
+
+use std::collections::BTreeSet;
 
 use super::finding::{Against, Fault, Finding, SUSPICIOUS};
-use crate::evidence::{BothVersions, Evidence, Source, Times, Window};
+use super::slowdown::{Limit, Paired, Slowdown, paired};
+use crate::evidence::{Evidence, Source, Window};
 use crate::plan::{ReleasePlan, last_comparison};
 use crate::release::Cause;
 
-/// Added to both latencies, so that a fraction of a millisecond aborts nothing.
 const FLOOR_MS: f64 = 1.0;
+/// A single route has a wider limit, because most versions make some route do more.
+const ROUTE_FACTOR: f64 = 2.0;
+const ROUTE_FLOOR_MS: f64 = 25.0;
 /// A slowdown is certain only after this many windows and calls, so that a pause aborts nothing.
 const SLOW_WINDOWS: usize = 4;
 const SLOW_CALLS: f64 = 30.0;
 /// The calls with which an instance counts as warm.
 const WARM_CALLS: f64 = 500.0;
+/// A version that takes this many times as long, and this much longer, gets this part of a warm-up.
+const FAR_SLOWER: f64 = 20.0;
+const FAR_SLOWER_MS: f64 = 100.0;
+const SHORT_WARM_UP: f64 = 0.2;
 /// A version that makes callers wait this much longer gets no time to warm up.
 const UNBEARABLE_MS: f64 = 1000.0;
 /// A version is still warming up while its logarithm falls by this much from the first half of its
@@ -22,95 +29,42 @@ const UNBEARABLE_MS: f64 = 1000.0;
 const IMPROVEMENT: f64 = 0.15;
 /// The calls from which the present latency is taken.
 const RECENT_CALLS: f64 = 100.0;
-/// A route is not judged by fewer calls.
+/// With fewer calls, a route is not suspected, and fails no release.
+const SUSPECTED_ROUTE_CALLS: f64 = 3.0;
 const ROUTE_CALLS: f64 = 10.0;
+/// A route is tested if it was slow in one of this many newest windows.
+const LATELY: usize = 24;
 
-/// The times of both versions in one or more windows.
-#[derive(Debug, Clone, Copy, Default)]
-struct Slowdown {
-    old: Times,
-    new: Times,
-    /// The sum of the logarithms of how far the new version is beyond its limit, each with its
-    /// weight.
-    excess: f64,
-    weights: f64,
-    slow_windows: usize,
+/// One test.
+struct Comparison<'a> {
+    plan: &'a ReleasePlan,
+    evidence: &'a Evidence,
+    against: Against,
+    /// None stands for all routes.
+    route: Option<&'a str>,
+    /// Newest first.
+    slowdowns: Vec<(&'a Window, Slowdown)>,
 }
 
 /// Tests whether the new version is slower than the plan allows, by the latencies that one `source`
-/// (callers or servers) reports. Returns `None` unless there is at least a suspicion.
-pub(super) fn finding(
+/// (callers or servers) reports.
+pub(super) fn findings(
     plan: &ReleasePlan,
     evidence: &Evidence,
     source: Source,
     against: Against,
-) -> Option<Finding> {
-    let windows = evidence.windows(source);
-    let slowdowns: Vec<_> = match against {
-        Against::SameTime => warm_slowdowns(plan, evidence, source),
-        Against::Earlier => {
-            let old = earlier_times(evidence, source);
-            windows
-                .iter()
-                .take_while(|window| window.step == evidence.step.number)
-                .filter_map(|window| Slowdown::new(plan, old, window.new.calls.times))
-                .collect()
-        }
-    };
+) -> Vec<Finding> {
+    let comparisons = comparisons(plan, evidence, source, against);
+    let mut findings: Vec<_> = comparisons.iter().filter_map(Comparison::finding).collect();
 
-    // Every run of time windows from the newest one backwards is scored, and the worst counts, so
-    // that a fast past does not hide a version that has become slow.
-    let mut worst = (0.0, Slowdown::default());
-    let mut stretch = Slowdown::default();
-    for slowdown in slowdowns {
-        stretch.add(slowdown);
-        // A brief slowdown may be a pause. It can make a step wait, but fails no release.
-        let has_lasted = stretch.slow_windows >= SLOW_WINDOWS && stretch.new.count >= SLOW_CALLS;
-        let limit = if has_lasted { f64::MAX } else { SUSPICIOUS };
-        let score = stretch.score().min(limit);
-        if score > worst.0 {
-            worst = (score, stretch);
-        }
-    }
-
-    let (mut score, stretch) = worst;
-    if score < SUSPICIOUS {
-        return None;
-    }
-    // A version that is still getting faster is only suspected.
-    if against == Against::SameTime && !plan.warm_up.to_std().is_zero() {
-        let timed: Vec<_> = same_time(plan, windows.iter()).collect();
-        if is_improving(&timed) {
-            score = SUSPICIOUS;
-        }
-    }
-    let fault = Fault {
-        cause: Cause::Latency,
-        text: format!("is slower ({})", stretch.describe(against)),
-    };
-    Some(Finding { score, fault })
-}
-
-/// Compares each route at 100 % with itself in the earlier steps.
-pub(super) fn slow_routes(plan: &ReleasePlan, evidence: &Evidence) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (route, history) in &evidence.routes {
-        let has_calls = history.before.count.min(history.at_full_load.count) >= ROUTE_CALLS;
-        let slowdown = Slowdown::new(plan, history.before, history.at_full_load);
-        let Some(slowdown) = slowdown.filter(|_| has_calls && !route.is_empty()) else {
-            continue;
-        };
-        if slowdown.score() >= SUSPICIOUS {
-            let text = format!(
-                "is slower on {route} (over {:.1} ms; before: under {:.1} ms)",
-                slowdown.new.typical_ms().unwrap_or_default(),
-                slowdown.old.typical_ms().unwrap_or_default()
-            );
-            let cause = Cause::Latency;
-            findings.push(Finding {
-                score: slowdown.score(),
-                fault: Fault { cause, text },
-            });
+    // One slow route can make the whole version slow.
+    let slow_routes = comparisons
+        .iter()
+        .filter(|it| it.is_slow_now())
+        .filter_map(|it| it.route);
+    if let [only] = slow_routes.collect::<Vec<_>>()[..] {
+        for finding in findings.iter_mut().filter(|it| it.fault.changed.is_empty()) {
+            finding.fault.changed.push(only.to_owned());
         }
     }
     findings
@@ -122,154 +76,190 @@ pub(super) fn warming_up(plan: &ReleasePlan, evidence: &Evidence) -> Option<Stri
     if evidence.step.percent != last_comparison(plan) {
         return None;
     }
-    [Source::Callers, Source::Servers]
+    let slow = [Source::Callers, Source::Servers]
         .into_iter()
-        .map(|source| recent(plan, evidence, source))
-        .find(|recent| recent.excess > 0.0)
-        .map(|recent| {
-            let times = recent.describe(Against::SameTime);
-            format!("the new version to warm up ({times})")
-        })
+        .flat_map(|source| comparisons(plan, evidence, source, Against::SameTime))
+        .find(Comparison::is_slow_now)?;
+    Some(format!(
+        "the new version to warm up {}",
+        slow.describe(&slow.recent())
+    ))
 }
 
-/// The newest windows, as far back as they are needed for a present latency.
-fn recent(plan: &ReleasePlan, evidence: &Evidence, source: Source) -> Slowdown {
-    let mut recent = Slowdown::default();
-    for (slowdown, count) in same_time(plan, evidence.windows(source).iter()).zip(1..) {
-        recent.add(slowdown);
-        if count >= SLOW_WINDOWS && recent.new.count >= RECENT_CALLS {
-            break;
-        }
-    }
-    recent
-}
-
-fn same_time<'a>(
-    plan: &ReleasePlan,
-    windows: impl Iterator<Item = &'a Window>,
-) -> impl Iterator<Item = Slowdown> {
-    windows.filter_map(|window| Slowdown::new(plan, window.old.calls.times, window.new.calls.times))
-}
-
-/// Compares the latencies of both versions in each time window after the new version's warm-up,
-/// newest first.
-///
-/// The warm-up ends when the plan's `warm_up` has passed since the first call and the new instances
-/// have had `WARM_CALLS` each on average. It also ends, whatever the calls, when `warm_up` has
-/// passed in the last step before 100 %.
-fn warm_slowdowns(plan: &ReleasePlan, evidence: &Evidence, source: Source) -> Vec<Slowdown> {
-    let windows = evidence.windows(source);
-    // A version that is slower by more than `UNBEARABLE_MS` gets no time to warm up.
-    if recent(plan, evidence, source).is_unbearable() {
-        return same_time(plan, windows.iter()).collect();
-    }
-
-    // The windows are visited from the oldest on, counting the calls that have warmed the version.
-    let needed_calls = WARM_CALLS * evidence.new_crashes.started().max(1) as f64;
-    let mut calls = 0.0;
-    let mut first_call = None;
-    let mut last_step = None;
-    let mut warm = Vec::new();
-    for window in windows.iter().rev() {
-        let Some(slowdown) = Slowdown::new(plan, window.old.calls.times, window.new.calls.times)
-        else {
-            continue;
-        };
-        first_call.get_or_insert(window.began);
-        if window.percent >= last_comparison(plan) {
-            last_step.get_or_insert(window.began);
-        }
-
-        let is_over =
-            |began: Option<_>| began.is_some_and(|at| window.began - at >= plan.warm_up.to_std());
-        let has_calls = calls >= needed_calls || plan.warm_up.to_std().is_zero();
-        if is_over(last_step) || is_over(first_call) && has_calls {
-            warm.push(slowdown);
-        }
-        calls += slowdown.new.count;
-    }
-    warm.reverse();
-    warm
-}
-
-/// Whether the second half of the new version's calls was quicker than the first.
-fn is_improving(newest_first: &[Slowdown]) -> bool {
-    let calls: f64 = newest_first.iter().map(|it| it.new.count).sum();
-    let mut second = Slowdown::default();
-    let mut first = Slowdown::default();
-    for slowdown in newest_first {
-        if second.new.count < calls / 2.0 {
-            second.add(*slowdown);
-        } else {
-            first.add(*slowdown);
-        }
-    }
-    first.weights > 0.0
-        && second.excess / second.weights + IMPROVEMENT < first.excess / first.weights
-}
-
-/// The times of the old version before this step: in all steps, or in the last one if that was
-/// slower.
-fn earlier_times(evidence: &Evidence, source: Source) -> Times {
-    let present = evidence.step.number;
-    let in_steps = |steps: std::ops::Range<u32>| {
-        let windows = evidence.windows(source).iter();
-        BothVersions::of(windows.filter(|window| steps.contains(&window.step)))
-            .old
-            .times
+/// The test of all routes, and then those of single ones.
+fn comparisons<'a>(
+    plan: &'a ReleasePlan,
+    evidence: &'a Evidence,
+    source: Source,
+    against: Against,
+) -> Vec<Comparison<'a>> {
+    let windows = paired(evidence, source, against);
+    let of_all = Limit {
+        factor: plan.max_slowdown,
+        floor_ms: FLOOR_MS,
     };
-    let all = in_steps(0..present);
-    let last = in_steps(present.saturating_sub(1)..present);
-    if last.typical_ms() > all.typical_ms() {
-        last
-    } else {
-        all
+    let of_route = Limit {
+        factor: ROUTE_FACTOR * plan.max_slowdown,
+        floor_ms: ROUTE_FLOOR_MS,
+    };
+    let routes = slow_routes(&windows, of_route)
+        .into_iter()
+        .map(|route| (Some(route), of_route));
+
+    let mut comparisons = Vec::new();
+    for (route, limit) in [(None, of_all)].into_iter().chain(routes) {
+        let slowdowns = windows.iter().filter_map(|(window, pairs)| {
+            let pairs = pairs
+                .iter()
+                .filter(|pair| route.is_none_or(|it| it == pair.route));
+            Some((*window, Slowdown::of(pairs, limit)?))
+        });
+        comparisons.push(Comparison {
+            plan,
+            evidence,
+            against,
+            route,
+            slowdowns: slowdowns.collect(),
+        });
     }
+    comparisons
 }
 
-impl Slowdown {
-    /// Returns none unless both versions have times.
-    fn new(plan: &ReleasePlan, old: Times, new: Times) -> Option<Self> {
-        let ratio = (new.typical_ms()? + FLOOR_MS) / (old.typical_ms()? + FLOOR_MS);
-        let beyond_limit = (ratio / plan.max_slowdown).ln();
-        // The inverse of the variance of a difference of two means.
-        let weight = old.count * new.count / (old.count + new.count);
-        Some(Self {
-            old,
-            new,
-            excess: weight * beyond_limit,
-            weights: weight,
-            slow_windows: usize::from(beyond_limit > 0.0),
-        })
-    }
+/// The routes that were lately slow. The only route of a service needs no test of its own.
+fn slow_routes<'a>(windows: &[Paired<'a>], limit: Limit) -> BTreeSet<&'a str> {
+    let pairs = windows.iter().take(LATELY).flat_map(|(_, pairs)| pairs);
+    let slow = pairs
+        .clone()
+        .filter(|pair| Slowdown::of([*pair], limit).is_some_and(|it| it.excess > 0.0));
+    let mut routes: BTreeSet<_> = slow.map(|pair| pair.route).collect();
+    routes.retain(|route| pairs.clone().any(|other| other.route != *route));
+    routes
+}
 
-    fn add(&mut self, other: Self) {
-        self.old.add(other.old);
-        self.new.add(other.new);
-        self.excess += other.excess;
-        self.weights += other.weights;
-        self.slow_windows += other.slow_windows;
-    }
-
-    /// The logarithm of the likelihood ratio for a normal mean, against one at the limit.
-    fn score(&self) -> f64 {
-        self.excess.max(0.0).powi(2) / self.weights / 2.0
-    }
-
-    fn is_unbearable(&self) -> bool {
-        self.new.typical_ms() > self.old.typical_ms().map(|old| old + UNBEARABLE_MS)
-    }
-
-    fn describe(&self, against: Against) -> String {
-        let before = match against {
-            Against::SameTime => "",
-            Against::Earlier => " before",
+impl Comparison<'_> {
+    /// Returns none unless there is at least a suspicion.
+    fn finding(&self) -> Option<Finding> {
+        let (suspected_calls, certain_calls) = match self.route {
+            None => (0.0, SLOW_CALLS),
+            Some(_) => (SUSPECTED_ROUTE_CALLS, ROUTE_CALLS),
         };
-        format!(
-            "new: {:.1} ms in {} calls; old{before}: {:.1} ms",
-            self.new.typical_ms().unwrap_or_default(),
-            self.new.count,
-            self.old.typical_ms().unwrap_or_default()
-        )
+
+        // Every run of time windows from the newest one backwards is scored, and the worst counts,
+        // so that a fast past does not hide a version that has become slow.
+        let mut worst = (0.0, Slowdown::default());
+        let mut stretch = Slowdown::default();
+        for (_, slowdown) in &self.slowdowns[..self.judged_windows()] {
+            stretch.add(*slowdown);
+            // A brief slowdown may be a pause. It can make a step wait, but fails no release.
+            let has_lasted =
+                stretch.slow_windows >= SLOW_WINDOWS && stretch.new_calls >= certain_calls;
+            let limit = if has_lasted { f64::MAX } else { SUSPICIOUS };
+            let score = stretch.score().min(limit);
+            if score > worst.0 && stretch.new_calls >= suspected_calls {
+                worst = (score, stretch);
+            }
+        }
+
+        let (mut score, stretch) = worst;
+        if score < SUSPICIOUS {
+            return None;
+        }
+        // A version that is still getting faster is only suspected.
+        if self.may_warm_up() && self.is_improving() {
+            score = SUSPICIOUS;
+        }
+        let fault = Fault {
+            cause: Cause::Latency,
+            text: format!("is slower {}", self.describe(&stretch)),
+            changed: self.route.map(str::to_owned).into_iter().collect(),
+        };
+        Some(Finding { score, fault })
+    }
+
+    fn may_warm_up(&self) -> bool {
+        self.against == Against::SameTime && !self.plan.warm_up.to_std().is_zero()
+    }
+
+    /// The number of the newest windows that a warm-up does not excuse.
+    fn judged_windows(&self) -> usize {
+        let recent = self.recent();
+        let is_inexcusable = !self.may_warm_up()
+            || recent.is_beyond(1.0, UNBEARABLE_MS)
+            || recent.is_beyond(FAR_SLOWER, FAR_SLOWER_MS) && self.warm_windows(SHORT_WARM_UP) > 0;
+        if is_inexcusable {
+            self.slowdowns.len()
+        } else {
+            self.warm_windows(1.0)
+        }
+    }
+
+    /// The number of windows after a `part` of the warm-up.
+    ///
+    /// The warm-up ends when the plan's `warm_up` has passed since the first call and the new
+    /// instances have had `WARM_CALLS` each on average. It also ends, whatever the calls, when
+    /// `warm_up` has passed in the last step before 100 %.
+    fn warm_windows(&self, part: f64) -> usize {
+        let needed_time = self.plan.warm_up.to_std().mul_f64(part);
+        let needed_calls = part * WARM_CALLS * self.evidence.new_crashes.started().max(1) as f64;
+
+        let mut calls = 0.0;
+        let mut first_call = None;
+        let mut last_step = None;
+        for (age, (window, _)) in self.slowdowns.iter().enumerate().rev() {
+            first_call.get_or_insert(window.began);
+            if window.percent >= last_comparison(self.plan) {
+                last_step.get_or_insert(window.began);
+            }
+
+            let is_over =
+                |began: Option<_>| began.is_some_and(|at| window.began - at >= needed_time);
+            if is_over(last_step) || is_over(first_call) && calls >= needed_calls {
+                return age + 1;
+            }
+            calls += window.new.calls.times.count;
+        }
+        0
+    }
+
+    /// The newest windows, as far back as they are needed for a present latency.
+    fn recent(&self) -> Slowdown {
+        let needed_calls = self.route.map_or(RECENT_CALLS, |_| ROUTE_CALLS);
+        let mut recent = Slowdown::default();
+        for ((_, slowdown), count) in self.slowdowns.iter().zip(1..) {
+            recent.add(*slowdown);
+            if count >= SLOW_WINDOWS && recent.new_calls >= needed_calls {
+                break;
+            }
+        }
+        recent
+    }
+
+    fn is_slow_now(&self) -> bool {
+        let recent = self.recent();
+        recent.excess > 0.0 && (self.route.is_none() || recent.new_calls >= ROUTE_CALLS)
+    }
+
+    /// Whether the second half of the new version's calls was quicker than the first.
+    fn is_improving(&self) -> bool {
+        let calls: f64 = self.slowdowns.iter().map(|(_, it)| it.new_calls).sum();
+        let mut second = Slowdown::default();
+        let mut first = Slowdown::default();
+        for (_, slowdown) in &self.slowdowns {
+            if second.new_calls < calls / 2.0 {
+                second.add(*slowdown);
+            } else {
+                first.add(*slowdown);
+            }
+        }
+        first.weights > 0.0
+            && second.excess / second.weights + IMPROVEMENT < first.excess / first.weights
+    }
+
+    fn describe(&self, slowdown: &Slowdown) -> String {
+        let times = slowdown.describe(self.against);
+        match self.route {
+            Some(route) => format!("on {route} ({times})"),
+            None => format!("({times})"),
+        }
     }
 }

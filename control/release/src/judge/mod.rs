@@ -10,19 +10,19 @@ mod finding;
 mod instances;
 mod latency;
 mod scope;
+mod slowdown;
 mod stability;
 
 use std::time::{Duration, Instant};
 
-use finding::{Against, CERTAIN, Finding};
-pub(crate) use finding::{Fault, Judgment};
+pub(crate) use bad_calls::COMMON_MARGIN;
+use finding::{Against, Finding};
+pub(crate) use finding::{CERTAIN, Fault, Judgment, LIKELY};
 
 use crate::evidence::{Evidence, Source, Window};
 use crate::pace::CALLS_WAIT;
 use crate::plan::ReleasePlan;
 
-/// From this score on, a step waits longer than [`CALLS_WAIT`].
-const LIKELY: f64 = 4.0;
 /// At 100 % the old version gets no further calls, so waiting may never settle a suspicion. This
 /// long after the time of the step, it is reason enough to compare again.
 const UNSETTLED: Duration = Duration::from_secs(60);
@@ -90,10 +90,7 @@ fn worst_finding(plan: &ReleasePlan, evidence: &Evidence, against: Against) -> O
     let mut findings = Vec::new();
     for source in [Source::Callers, Source::Servers] {
         findings.extend(bad_calls::findings(plan, evidence, source, against));
-        findings.extend(latency::finding(plan, evidence, source, against));
-    }
-    if against == Against::Earlier {
-        findings.extend(latency::slow_routes(plan, evidence));
+        findings.extend(latency::findings(plan, evidence, source, against));
     }
 
     // Among certain findings the first one wins, which is the most general.

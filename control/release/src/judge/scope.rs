@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::evidence::{BadCalls, Evidence, Side, Window};
+use crate::share::Share;
 
 /// The number of routes that are tested for failures, and for doubtful calls: those that have most
 /// of them at the new version.
@@ -18,13 +19,6 @@ pub(super) struct Scope<'a> {
     pub(super) share: f64,
     /// Doubtful calls count together with failures, so that a version may turn a 500 into a 400.
     pub(super) with_doubtful: bool,
-}
-
-/// Bad calls among calls.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Share {
-    pub(super) bad: f64,
-    pub(super) all: f64,
 }
 
 /// A window within a scope.
@@ -69,13 +63,28 @@ pub(super) fn scopes<'a>(
         _ => UNLISTED_SHARE,
     };
 
+    let added: Vec<_> = routes
+        .iter()
+        .map(|route| share_if_added(route, windows))
+        .collect();
+    let shares: Vec<_> = routes
+        .iter()
+        .zip(&added)
+        .map(|(route, added)| share_of(route).max(added.unwrap_or_default()))
+        .collect();
+
     let mut scopes = Vec::new();
     for with_doubtful in [false, true] {
         for index in [None].into_iter().chain((0..routes.len()).map(Some)) {
             let route = index.map(|index| routes[index]);
+            // Nothing tells how many 404s are usual on a route that the old version lacks.
+            if with_doubtful && index.is_some_and(|index| added[index].is_some()) {
+                continue;
+            }
+
             let scope = Scope {
                 route,
-                share: route.map_or(1.0, share_of),
+                share: index.map_or(1.0, |index| shares[index]),
                 with_doubtful,
             };
             let counts = windows
@@ -90,6 +99,24 @@ pub(super) fn scopes<'a>(
         }
     }
     scopes
+}
+
+/// A route's share of the new version's successes, if only that version serves it.
+fn share_if_added(route: &str, windows: &[&Window]) -> Option<f64> {
+    if windows
+        .iter()
+        .any(|window| window.old.routes.contains_key(route))
+    {
+        return None;
+    }
+
+    let of_new = windows.iter().flat_map(|window| &window.new.routes);
+    let all: f64 = of_new.clone().map(|(_, times)| times.count).sum();
+    let own: f64 = of_new
+        .filter(|(name, _)| *name == route)
+        .map(|(_, times)| times.count)
+        .sum();
+    (own > 0.0).then(|| own / all)
 }
 
 fn worst_routes<'a>(windows: &[&'a Window]) -> Vec<&'a str> {
@@ -118,25 +145,6 @@ impl Scope<'_> {
 
     pub(super) fn contains(self, row: &BadCalls) -> bool {
         (self.with_doubtful || !row.is_doubtful) && self.route.is_none_or(|it| it == row.route)
-    }
-}
-
-impl Share {
-    pub(super) fn add(&mut self, other: Self) {
-        self.bad += other.bad;
-        self.all += other.all;
-    }
-
-    pub(super) fn rate(self) -> f64 {
-        self.bad / self.all.max(1.0)
-    }
-
-    pub(super) fn worse(self, other: Self) -> Self {
-        if other.rate() > self.rate() {
-            other
-        } else {
-            self
-        }
     }
 }
 

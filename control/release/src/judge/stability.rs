@@ -24,16 +24,8 @@ const RESTART: Duration = Duration::from_secs(30);
 pub(super) fn judge(evidence: &Evidence, now: Instant) -> Judgment {
     let old = &evidence.old_crashes;
     let new = &evidence.new_crashes;
-    let last = new
-        .last
-        .as_ref()
-        .map_or_else(String::new, |(node, id)| format!("{id} on {node}"));
-    let worse = |text| {
-        Judgment::Worse(Fault {
-            cause: Cause::Crashes,
-            text,
-        })
-    };
+    let last = new.last();
+    let worse = |text| Judgment::Worse(Fault::new(Cause::Crashes, text));
 
     // The crashes of the old version explain some of the new one, in proportion to its instances.
     let of_old = old.count(Duration::ZERO..FORGOTTEN, now);
