@@ -95,7 +95,7 @@ fn a_scanner_does_not_hide_a_rare_route() {
 }
 
 #[test]
-fn bad_calls_have_client_errors_and_failures_do_not() {
+fn bad_calls_have_redirects_and_client_errors_and_failures_do_not() {
     let log = CallLog::default();
     for (path, status) in [("/a", 200), ("/a", 302), ("/b", 404), ("/c/7", 500)] {
         add_often(&log, call(path, status));
@@ -110,7 +110,11 @@ fn bad_calls_have_client_errors_and_failures_do_not() {
     assert_eq!(texts(&period.failures), ["GET /c/*: status 500"]);
     assert_eq!(
         texts(&period.bad_calls[&1]),
-        ["GET /c/*: status 500", "GET /b: status 404"]
+        [
+            "GET /c/*: status 500",
+            "GET /a: status 302",
+            "GET /b: status 404"
+        ]
     );
 }
 
