@@ -147,8 +147,8 @@ fn a_version_that_breaks_under_full_load_is_aborted() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_route_that_hangs_for_longer_than_the_steps_aborts_the_release() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_route_that_hangs_for_longer_than_the_steps_aborts_the_release() {
     let shop = Shop::open("", "hangs-in-checkout");
     assert_ends(
         &mut shop.release(&[HALF, ANY_TIME]),
@@ -158,8 +158,8 @@ fn a_route_that_hangs_for_longer_than_the_steps_aborts_the_release() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_redirect_to_a_login_is_named() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_redirect_to_a_login_is_named() {
     let shop = Shop::open("", "asks-for-login");
     let parts = [
         "with status 302 on GET /checkout",

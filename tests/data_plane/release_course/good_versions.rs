@@ -21,20 +21,20 @@ fn release_checkout_after(old: &str) {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_mended_route_may_take_its_time() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_mended_route_may_take_its_time() {
     release_checkout_after("fails-checkout");
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_new_route_may_take_its_time() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_new_route_may_take_its_time() {
     release_checkout_after("no-checkout");
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_page_may_move() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_page_may_move() {
     let shop = Shop::open("", "moves-checkout");
     assert_ends(&mut shop.release(&[HALF, ANY_TIME]), 0, &["is promoted"]);
 }

@@ -15,16 +15,16 @@ fn a_renamed_field_that_breaks_the_caller_aborts_the_release() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_version_whose_own_calls_fail_is_aborted() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_version_whose_own_calls_fail_is_aborted() {
     let shop = Shop::open("", "calls-wrongly");
     let reason = format!("is aborted: at 50 %, {PROVED}its calls to stock fail");
     assert_ends(&mut shop.release(&[HALF, ANY_TIME]), 8, &[&reason]);
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn data_that_breaks_both_versions_keeps_the_new_one_without_calls() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_data_that_breaks_both_versions_keeps_the_new_one_without_calls() {
     let shop = Shop::open("", "writes-bad-data");
     let release = shop.release(&[HALF, ANY_TIME]);
     until_printed(&release, STAYS);
@@ -37,8 +37,8 @@ fn data_that_breaks_both_versions_keeps_the_new_one_without_calls() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_dependency_that_fails_meanwhile_only_delays_the_release() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_dependency_that_fails_meanwhile_only_delays_the_release() {
     let shop = Shop::open("", "");
     let mut release = shop.release(&[HALF, ANY_TIME]);
     until_printed(&release, "running at 50 %");

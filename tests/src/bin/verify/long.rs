@@ -81,6 +81,14 @@ pub(crate) const STEPS: &[Step] = &[
         },
     ),
     Step::new(
+        "releases",
+        "further good and bad versions in a shop of real processes",
+        || {
+            prepare((INSTALL.run)())?;
+            tests("binary(=data_plane) and test(/^release_course::.*long_/)")
+        },
+    ),
+    Step::new(
         "bridge",
         "100,000 keys, an import of 500 MB, and locks, failures and upgrades in a move",
         || {
