@@ -229,17 +229,9 @@ impl Course<'_> {
     }
 
     /// Acts on what has become of a harm without the new version.
-    fn follow(
-        &self,
-        Withdrawal {
-            percent,
-            concern,
-            effect,
-            ..
-        }: &Withdrawal,
-    ) -> Next {
-        let harm = &concern.harm;
-        let why = match effect {
+    fn follow(&self, withdrawal: &Withdrawal) -> Next {
+        let harm = &withdrawal.concern.harm;
+        let why = match &withdrawal.effect {
             Effect::Unknown => {
                 return Next::Wait("reports of calls, to tell whether the harm ends".to_owned());
             }
@@ -248,12 +240,12 @@ impl Course<'_> {
                     "a recovery: even without calls to the new version, {present}"
                 ));
             }
-            Effect::Proved => return self.fail_for_harm(harm, *percent),
+            Effect::Proved => return self.fail_for_harm(harm, withdrawal.percent),
             Effect::Ended { .. } => "the harm has ended, perhaps by chance",
             Effect::Usual => "the harm goes on, and may be older than the release",
             Effect::OfOld => "the harm goes on, and has shown only at the old version",
         };
-        self.step_to(*percent, format!("giving the calls back: {why}"))
+        self.step_to(withdrawal.percent, format!("giving the calls back: {why}"))
     }
 
     fn fail_for_harm(&self, harm: &Harm, percent: u8) -> Next {
@@ -297,19 +289,10 @@ impl Course<'_> {
         self.decide(self.release.becoming(Promoted, reason))
     }
 
-    fn fail_for(
-        &self,
-        Fault {
-            cause,
-            text,
-            changed,
-        }: &Fault,
-    ) -> Next {
+    fn fail_for(&self, fault: &Fault) -> Next {
         let percent = self.release.percent;
-        self.fail(
-            *cause,
-            format!("at {percent} %, the new version {text}{}", advice(changed)),
-        )
+        let reason = format!("at {percent} %, the new version {}", fault.text);
+        self.fail(fault.cause, reason + &advice(&fault.changed))
     }
 
     /// Aborts the release. It is held at its share instead if the plan asks for that, or if there

@@ -214,7 +214,8 @@ impl Crashes {
             self.record(&status.key, now);
         }
 
-        // An instance that has not served yet is still starting, and has not crashed.
+        // An instance that has not served yet is still starting, and has not crashed. So is the
+        // successor of one that has stopped.
         let life = match (status.health, instance.life) {
             (Health::Usable, _) => Life::Serving,
             (Health::Excused, _) | (_, Life::Idle) => Life::Idle,
