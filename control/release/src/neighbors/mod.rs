@@ -28,6 +28,8 @@ use crate::release::Release;
 const DELAY: Duration = Duration::from_secs(12);
 /// A harm that ends within this time has followed the withdrawal.
 const PROMPT: Duration = Duration::from_secs(20);
+/// The time from the first calls to the new version until a harm would be suspected.
+const FIRST_SIGNS: Duration = Duration::from_secs(25);
 /// How often a harm must have followed a change of the share to be the new version's.
 const SIGNS: u8 = 3;
 /// The share of failures that stops a release even without earlier calls to compare.
@@ -48,6 +50,8 @@ pub(crate) struct Neighbors {
     signs: Option<u8>,
     /// Whether the old version has gone on failing by itself, so that the new one may be the cure.
     is_old_broken: bool,
+    /// Whether the history has calls to any neighbor.
+    has_any: bool,
 }
 
 /// The worst harm at present.
@@ -90,6 +94,9 @@ pub(crate) enum Effect {
 /// Takes the present flows of the neighborhood.
 pub(crate) fn look(release: &Release, evidence: &mut Evidence, flows: &[Flow], now: Instant) {
     let neighbors = &mut evidence.neighbors;
+    neighbors.has_any = flows
+        .iter()
+        .any(|flow| flow.name.relation != Relation::Itself);
     if neighbors.needs_baseline(release, now) {
         neighbors.baseline = Some(Baseline::of(flows, now));
     }
@@ -160,12 +167,22 @@ impl Neighbors {
             withdrawal: None,
             signs: None,
             is_old_broken: false,
+            has_any: false,
         }
     }
 
     pub(crate) fn needs_baseline(&self, release: &Release, now: Instant) -> bool {
         let has_had_calls = release.percent > 0 || release.earlier.iter().any(|it| it.percent > 0);
         !has_had_calls && !self.baseline.as_ref().is_some_and(|it| it.is_fit(now))
+    }
+
+    /// How long a short step must go on for a harm to show: the last one, and one that is repeated.
+    pub(crate) fn time_left(&self, percent: u8, now: Instant) -> Duration {
+        if self.signs.is_some() || self.has_any && percent == 100 {
+            (self.since + FIRST_SIGNS).saturating_duration_since(now)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Notes that the share of the new version changes.

@@ -120,6 +120,22 @@ fn each_kind_of_harm_that_follows_the_calls_aborts() {
 }
 
 #[test]
+fn short_steps_wait_for_the_late_reports_of_a_neighbor() {
+    let short = ReleasePlan {
+        steps: vec![50],
+        step_time: Duration::from_secs(1).into(),
+        step_calls: 20,
+        ..plan("2")
+    };
+    let mut on_their_way = vec![0; 3];
+    let end = Trial::following(&[Faults::default(); 12], short).end_with(|share| {
+        on_their_way.push(share);
+        at_shop(on_their_way.remove(0))
+    });
+    assert_eq!(end.cause, Some(Cause::Errors), "{}", end.reason);
+}
+
+#[test]
 fn a_harm_that_a_cache_prolongs_aborts_too() {
     let mut periods_left = 0_u64;
     let end = Trial::in_health().end_with(|share| {
