@@ -26,7 +26,7 @@ use crate::release::Release;
 
 /// The time in which a change of the share reaches the history. Served calls wait two intervals.
 const DELAY: Duration = Duration::from_secs(12);
-/// A harm that ends within this time has followed the withdrawal.
+/// A harm that ends or returns within this time has followed the change of the share.
 const PROMPT: Duration = Duration::from_secs(20);
 /// The time from the first calls to the new version until a harm would be suspected.
 const FIRST_SIGNS: Duration = Duration::from_secs(25);
@@ -150,7 +150,8 @@ fn worst(harms: Vec<(&Flow, Harm)>, evidence: &Evidence) -> Option<Concern> {
         Blame::Old | Blame::Unclear => Blame::Unclear,
     };
     Some(Concern {
-        has_returned: neighbors.signs.is_some() && harm.is_as_old_as(flow, neighbors.since + DELAY),
+        has_returned: neighbors.signs.is_some()
+            && harm.is_as_old_as(flow, neighbors.since + PROMPT),
         blame,
         harm,
     })
