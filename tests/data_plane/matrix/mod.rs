@@ -184,7 +184,11 @@ fn rules_with_the_name_of_the_own_datacenter() {
             ..Options::default()
         };
         let caller = cell.caller(options).await?;
-        assert_eq!(caller.reached("POST", "/").await, "primary");
+        // The first call waits only half a second for the name of the own datacenter.
+        until("the redirect", async || {
+            caller.reached("POST", "/").await == "primary"
+        })
+        .await;
         Ok(())
     });
 }
