@@ -10,7 +10,7 @@ use crate::crashes::Crashes;
 use crate::evidence::{BothVersions, Calls, Evidence};
 use crate::fleet::Fleet;
 use crate::judge::{Fault, Judgment, judge};
-use crate::neighbors::{Blame, Concern, Effect, Harm, Symptom, Withdrawal};
+use crate::neighbors::{Blame, Concern, Effect, Harm, Neighbors, Symptom, Withdrawal};
 use crate::pace::{CALLS_MIN, CALLS_WAIT, Pace, least_time, pace, seconds_more, skip};
 use crate::plan::{deadline, last_comparison};
 use crate::release::ReleaseState::{Aborted, Held, Paused, Promoted};
@@ -28,16 +28,24 @@ struct Course<'a> {
     release: &'a Release,
     fleet: &'a Fleet,
     evidence: &'a Evidence,
+    neighbors: &'a Neighbors,
     now: Instant,
 }
 
 /// Decides from the evidence what a running or paused release does next: wait, change its share of
 /// the calls, be promoted, or fail.
-pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: Instant) -> Next {
+pub(crate) fn next(
+    release: &Release,
+    fleet: &Fleet,
+    evidence: &Evidence,
+    neighbors: &Neighbors,
+    now: Instant,
+) -> Next {
     let course = Course {
         release,
         fleet,
         evidence,
+        neighbors,
         now,
     };
 
@@ -58,7 +66,7 @@ pub(crate) fn next(release: &Release, fleet: &Fleet, evidence: &Evidence, now: I
         Judgment::Sound => None,
     };
 
-    let next = if let Some(withdrawal) = &evidence.neighbors.withdrawal {
+    let next = if let Some(withdrawal) = &neighbors.withdrawal {
         course.follow(withdrawal)
     } else if let Some(next) = course.withdraw() {
         next
@@ -156,10 +164,12 @@ impl Course<'_> {
             return self.step_to(percent, reason);
         }
 
+        let left = self.neighbors.time_left(*percent, self.now);
         match doubt
             .or(harm)
             .map_or_else(|| pace(plan, self.evidence, self.now), Pace::Wait)
         {
+            Pace::Advance(..) if !left.is_zero() => Next::Wait(seconds_more(left)),
             Pace::Advance(_, reason) if *percent == 100 => self.promote(reason),
             Pace::Advance(percent, reason) => self.step_to(percent, reason),
             Pace::Wait(what) => Next::Wait(what),
@@ -191,10 +201,7 @@ impl Course<'_> {
                 Cause::Errors,
                 format!("fails most calls ({calls})"),
             ))
-        } else if let Some(concern) = self
-            .concern()
-            .filter(|it| self.evidence.neighbors.is_new(&it.harm))
-        {
+        } else if let Some(concern) = self.concern().filter(|it| self.neighbors.is_new(&it.harm)) {
             Next::Wait(awaited(concern))
         } else {
             self.promote(format!(
@@ -207,8 +214,7 @@ impl Course<'_> {
     fn concern(&self) -> Option<&Concern> {
         let patience = self.release.plan.step_time.to_std() + CALLS_WAIT;
         let is_patient = self.now < self.evidence.step.began + patience;
-        self.evidence
-            .neighbors
+        self.neighbors
             .concern
             .as_ref()
             .filter(|it| it.harm.is_certain || is_patient)

@@ -10,7 +10,6 @@ use callboard_proto::api::traffic::INTERVAL_MS;
 use crate::changed_routes::ChangedRoutes;
 use crate::crashes::Crashes;
 use crate::failing::Failing;
-use crate::neighbors::Neighbors;
 use crate::share::Share;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
@@ -35,7 +34,6 @@ pub(crate) struct Evidence {
     pub(crate) changed: ChangedRoutes,
     /// The calls to the new version that were sent to a page that has moved.
     pub(crate) moves: Share,
-    pub(crate) neighbors: Neighbors,
     pub(crate) old_crashes: Crashes,
     pub(crate) new_crashes: Crashes,
     pub(crate) old_failing: Failing,
@@ -140,7 +138,6 @@ impl Evidence {
             routes: BTreeMap::new(),
             changed: ChangedRoutes::default(),
             moves: Share::default(),
-            neighbors: Neighbors::new(now),
             old_crashes: Crashes::default(),
             new_crashes: Crashes::default(),
             old_failing: Failing::default(),
@@ -153,8 +150,6 @@ impl Evidence {
     }
 
     pub(crate) fn begin_step(&mut self, percent: u8, now: Instant) {
-        self.neighbors.begin_step(self.step.percent, percent, now);
-
         // Without a baseline it goes back only to get one, which says nothing about the version.
         self.has_retreated |= (1..self.step.percent).contains(&percent) && self.has_baseline();
         let follows_full_load = self.step.percent == 100;

@@ -185,7 +185,13 @@ impl Releases {
             if !it.release.state.is_guarded() {
                 return completed(&it.release, &it.fleet);
             }
-            match next(&it.release, &it.fleet, &it.evidence, Instant::now()) {
+            match next(
+                &it.release,
+                &it.fleet,
+                &it.evidence,
+                &it.neighbors,
+                Instant::now(),
+            ) {
                 Next::Become(release) => Some(*release),
                 Next::Wait(_) => None,
             }

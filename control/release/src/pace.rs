@@ -41,9 +41,7 @@ pub(crate) fn pace(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Pac
         needed_calls(plan, percent)
     };
     let missing = needed - answered(evidence);
-    let left = least_time(plan, percent)
-        .saturating_sub(elapsed)
-        .max(evidence.neighbors.time_left(percent, now));
+    let left = least_time(plan, percent).saturating_sub(elapsed);
 
     // A wait for calls that do not come at all gets an explanation.
     if step.first_report.is_none() && elapsed >= SETTLED {

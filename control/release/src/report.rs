@@ -123,7 +123,7 @@ impl ReleaseReport {
         let next = release
             .state
             .is_guarded()
-            .then(|| next(release, fleet, &seen.evidence, now));
+            .then(|| next(release, fleet, &seen.evidence, &seen.neighbors, now));
         let waiting = match next {
             Some(Next::Wait(what)) => Some(what),
             Some(Next::Become(_)) | None => None,
@@ -167,7 +167,7 @@ impl ReleaseClock {
         let plan = &watched.release.plan;
         let elapsed = now.saturating_duration_since(watched.evidence.started);
         let is_sound = judge(plan, &watched.evidence, now) == Judgment::Sound
-            && watched.evidence.neighbors.concern.is_none();
+            && watched.neighbors.concern.is_none();
         let step = &watched.evidence.step;
         // Without an old version, the last step needs no calls.
         let left = if watched.fleet.old.usable == 0 && step.percent == 100 {

@@ -108,7 +108,13 @@ impl Trial {
             .look_around("web", || table.neighborhood("web"), self.now);
         let decision = self.watches.with("web", |watched| {
             let it = watched.filter(|it| it.release.state.is_guarded())?;
-            Some(next(&it.release, &it.fleet, &it.evidence, self.now))
+            Some(next(
+                &it.release,
+                &it.fleet,
+                &it.evidence,
+                &it.neighbors,
+                self.now,
+            ))
         });
         if let Some(Next::Become(release)) = decision {
             self.web.write(*release);

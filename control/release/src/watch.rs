@@ -19,8 +19,9 @@ use crate::changed_routes::ChangedRoutes;
 use crate::crashes::{Crashes, Health, InstanceKey, InstanceStatus};
 use crate::evidence::{Evidence, Side, Source, WINDOW};
 use crate::fleet::{Fleet, Group};
+use crate::neighbors::{self, Neighbors};
 use crate::release::{Release, ReleaseState};
-use crate::{neighbors, summary};
+use crate::summary;
 
 /// How long the report of a caller that does not mark its requests keeps out those of servers.
 const UNMARKED: Duration = WINDOW.saturating_mul(3);
@@ -36,6 +37,7 @@ pub(crate) struct ReleaseWatch {
     pub(crate) release: Release,
     pub(crate) fleet: Fleet,
     pub(crate) evidence: Evidence,
+    pub(crate) neighbors: Neighbors,
     /// The callers that do not follow the percentages.
     pub(crate) earlier_callers: BTreeSet<String>,
     /// The callers whose calls the servers report too, each with the time of its last summary.
@@ -60,20 +62,25 @@ impl Watches {
             // The evidence starts afresh when the release begins or ceases to be judged, so that
             // one that is resumed after a failure gets a new chance.
             if last.release.state.is_guarded() == release.state.is_guarded() {
+                fresh.neighbors = last.neighbors;
                 let started = std::mem::replace(&mut fresh.evidence, last.evidence).started;
                 if last.release.started_ms != release.started_ms {
                     fresh.evidence.started = started;
                 }
             } else {
-                fresh.evidence.neighbors.baseline = last.evidence.neighbors.baseline;
+                fresh.neighbors.baseline = last.neighbors.baseline;
             }
         }
 
         // The instances are compared with the last look, which shows their crashes.
         let ReleaseWatch {
-            fleet, evidence, ..
+            fleet,
+            evidence,
+            neighbors,
+            ..
         } = &mut fresh;
         if evidence.step.percent != release.percent {
+            neighbors.begin_step(evidence.step.percent, release.percent, now);
             evidence.begin_step(release.percent, now);
         }
         observe_crashes(registry, &fleet.old, &mut evidence.old_crashes, now);
@@ -99,7 +106,7 @@ impl Watches {
     ) {
         let is_needed = self.with(service, |watched| {
             watched.is_some_and(|it| match it.release.state {
-                ReleaseState::Prepared => it.evidence.neighbors.needs_baseline(&it.release, now),
+                ReleaseState::Prepared => it.neighbors.needs_baseline(&it.release, now),
                 state => state.is_guarded(),
             })
         });
@@ -110,7 +117,13 @@ impl Watches {
         // They are read without the lock, for which every summary would wait.
         let flows = flows();
         if let Some(watched) = self.0.lock().get_mut(&key_of(service)) {
-            neighbors::look(&watched.release, &mut watched.evidence, &flows, now);
+            neighbors::look(
+                &watched.release,
+                &watched.evidence,
+                &mut watched.neighbors,
+                &flows,
+                now,
+            );
         }
     }
 
@@ -212,6 +225,7 @@ impl ReleaseWatch {
                 changed: ChangedRoutes(release.details.changed_routes.clone()),
                 ..Evidence::new(release.percent, now)
             },
+            neighbors: Neighbors::new(now),
             earlier_callers: BTreeSet::new(),
             unmarked: HashMap::new(),
         }

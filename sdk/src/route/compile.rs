@@ -11,13 +11,14 @@ use std::sync::Arc;
 use callboard_proto::config_entry::{FailoverTarget, HttpMatch, RouteDestination, ServiceResolver};
 use callboard_proto::spill::{self, Spill};
 
+use super::branch::Branch;
 use super::change::{HeaderChanges, Rewrite};
 use super::entries::Entries;
 use super::error::RuleError;
 use super::hash::Hashes;
 use super::matcher::Matcher;
 use super::retry;
-use super::rules::{Action, Algorithm, Branch, Rules, Target};
+use super::rules::{Action, Algorithm, Rules, Target};
 use super::split::Split;
 use super::subset::Subset;
 use super::visit::Versions;
@@ -104,7 +105,7 @@ pub fn compile(
 
     Ok(Some(Rules {
         service: service.into(),
-        versions: Versions::of(service, &targets),
+        versions: Versions::of(service, targets.iter().map(|target| target.subset.as_ref())),
         routes,
         targets,
         ring_sizes,

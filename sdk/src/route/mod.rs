@@ -8,6 +8,7 @@
 #[doc = include_str!("../../docs/rules.md")]
 pub mod guide {}
 
+mod branch;
 mod call_view;
 mod change;
 mod compile;

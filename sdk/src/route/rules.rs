@@ -6,6 +6,7 @@ use std::time::Duration;
 use callboard_proto::spill::{self, Spill};
 use http::HeaderMap;
 
+use super::branch::Branch;
 use super::call_view::CallView;
 use super::change::{HeaderChanges, Rewrite};
 use super::hash::{Hashes, NewCookie};
@@ -84,16 +85,6 @@ impl Action {
             .iter()
             .map(move |branch| (branch.target, branch.weight as f64 / total as f64))
     }
-}
-
-/// One share of the calls.
-#[derive(Debug, Clone)]
-pub(super) struct Branch {
-    pub(super) weight: u64,
-    pub(super) target: usize,
-    // The changes of every splitter on the way, from the outermost one.
-    pub(super) request: Vec<HeaderChanges>,
-    pub(super) response: Vec<HeaderChanges>,
 }
 
 /// The rules of one service.

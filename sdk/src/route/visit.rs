@@ -12,9 +12,10 @@ use std::time::Duration;
 use callboard_proto::config_entry::RELEASE_SUBSETS;
 use http::header::{ACCEPT, REFERER};
 
+use super::branch::Branch;
 use super::call_view::CallView;
 use super::hash::{NewCookie, cookie_value};
-use super::rules::{Branch, Target};
+use super::subset::Subset;
 use crate::balance::hash::xx64;
 
 const COOKIE_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -65,9 +66,12 @@ enum Kind {
 }
 
 impl Versions {
-    /// Returns none unless a release is in effect.
-    pub(super) fn of(service: &str, targets: &[Target]) -> Option<Self> {
-        let of_targets: Vec<_> = targets.iter().map(Version::of).collect();
+    /// Takes the subset of each target. Returns none unless a release is in effect.
+    pub(super) fn of<'a>(
+        service: &str,
+        subsets: impl Iterator<Item = Option<&'a Subset>>,
+    ) -> Option<Self> {
+        let of_targets: Vec<_> = subsets.map(|subset| Version::of(subset?)).collect();
         of_targets.iter().any(Option::is_some).then(|| Self {
             // Several services of a site may be released at once, and their names stay inside.
             cookie_name: format!("callboard-release-{:08x}", xx64(service.as_bytes()) as u32),
@@ -112,8 +116,7 @@ impl Versions {
 }
 
 impl Version {
-    fn of(target: &Target) -> Option<Self> {
-        let subset = target.subset.as_ref()?;
+    fn of(subset: &Subset) -> Option<Self> {
         let [is_old, is_new] = RELEASE_SUBSETS.map(|name| subset.name().ends_with(name));
         (is_old || is_new).then(|| Self {
             is_new,

@@ -1,7 +1,7 @@
 //! The release of a service, and the command that changes it. The fields and their order are part of
 //! the formats of the log, of checkpoints and of links.
 
-use crate::row::ReleaseDetails;
+use crate::row::{DetailList, HasRows, ReleaseDetails};
 
 use callboard_proto::ServiceName;
 use callboard_proto::api::release::{Cause, ReleasePlan, ReleaseState};
@@ -101,6 +101,16 @@ pub struct Tally {
     pub latency_us: Option<u32>,
     /// How often an instance crashed or failed a check.
     pub crashes: u32,
+}
+
+impl HasRows for Release {
+    fn list_details(&self, list: &mut DetailList) {
+        self.details.list_details(list);
+    }
+
+    fn take_details(&mut self, list: &mut DetailList) {
+        self.details.take_details(list);
+    }
 }
 
 impl Release {

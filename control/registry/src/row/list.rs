@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::detailed::{Fields, Row};
 use super::details::{CheckDetails, InstanceDetails, ReleaseDetails};
 use crate::appendix;
-use crate::command::Release;
 
 /// Details by the kind of row, in the order of the rows in their message.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,13 +105,13 @@ impl HasRows for Option<Condition> {
     }
 }
 
-impl HasRows for Release {
+impl HasRows for ReleaseDetails {
     fn list_details(&self, list: &mut DetailList) {
-        list.releases.push_back(self.details.clone());
+        list.releases.push_back(self.clone());
     }
 
     fn take_details(&mut self, list: &mut DetailList) {
-        self.details = list.releases.pop_front().unwrap_or_default();
+        *self = list.releases.pop_front().unwrap_or_default();
     }
 }
 

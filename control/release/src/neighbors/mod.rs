@@ -92,8 +92,13 @@ pub(crate) enum Effect {
 }
 
 /// Takes the present flows of the neighborhood.
-pub(crate) fn look(release: &Release, evidence: &mut Evidence, flows: &[Flow], now: Instant) {
-    let neighbors = &mut evidence.neighbors;
+pub(crate) fn look(
+    release: &Release,
+    evidence: &Evidence,
+    neighbors: &mut Neighbors,
+    flows: &[Flow],
+    now: Instant,
+) {
     neighbors.has_any = flows
         .iter()
         .any(|flow| flow.name.relation != Relation::Itself);
@@ -107,7 +112,7 @@ pub(crate) fn look(release: &Release, evidence: &mut Evidence, flows: &[Flow], n
 
     let mut harms = neighbors.harms(&release.plan, flows, now);
     harms.retain(|(_, harm)| !is_judged_elsewhere(harm, evidence));
-    evidence.neighbors.concern = worst(harms, evidence);
+    neighbors.concern = worst(harms, evidence, neighbors);
 }
 
 fn is_judged_elsewhere(harm: &Harm, evidence: &Evidence) -> bool {
@@ -126,8 +131,7 @@ fn is_judged_elsewhere(harm: &Harm, evidence: &Evidence) -> bool {
     }
 }
 
-fn worst(harms: Vec<(&Flow, Harm)>, evidence: &Evidence) -> Option<Concern> {
-    let neighbors = &evidence.neighbors;
+fn worst(harms: Vec<(&Flow, Harm)>, evidence: &Evidence, neighbors: &Neighbors) -> Option<Concern> {
     let mut at_itself = harms
         .iter()
         .filter(|(_, harm)| harm.name.relation == Relation::Itself);

@@ -92,14 +92,16 @@ fn guarded(behavior: Behavior, world: &mut World) -> (Release, u64) {
             release,
             fleet,
             evidence,
+            neighbors,
             ..
         } = &mut watch;
         if second == 0 || matches!(behavior, Behavior::Exits(_)) {
             observe_instances(behavior, second, &mut evidence.new_crashes, now);
         }
-        look(release, evidence, &world.flows, now);
-        if let Next::Become(changed) = next(release, fleet, evidence, now) {
+        look(release, evidence, neighbors, &world.flows, now);
+        if let Next::Become(changed) = next(release, fleet, evidence, neighbors, now) {
             *release = following(Some(release), *changed, 0);
+            neighbors.begin_step(evidence.step.percent, release.percent, now);
             evidence.begin_step(release.percent, now);
         }
         if release.state != Running {
