@@ -66,6 +66,7 @@ pub mod tonic;
 pub mod tower;
 pub mod watch;
 
+mod app_variable;
 mod deprecated;
 #[cfg(unix)]
 #[doc(hidden)]
@@ -175,6 +176,7 @@ pub mod server {
 
 /// The types of the registry's API that appear in signatures of this crate.
 pub use callboard_proto as proto;
+pub use callboard_proto::api::query::ReadOptions;
 pub use callboard_proto::{CheckStatus, Index};
 
 #[doc(inline)]

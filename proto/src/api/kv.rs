@@ -20,7 +20,7 @@ pub struct KvShown {
     pub key: Text,
     /// A number for use by clients.
     pub flags: u64,
-    /// The value in base64; null when it is empty.
+    /// The value in base64; null when it is empty. In Rust, `bytes()` decodes it.
     pub value: Option<String>,
     #[serde(default, skip_serializing_if = "str::is_empty")]
     /// The session that holds the lock.

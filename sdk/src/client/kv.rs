@@ -23,7 +23,8 @@ pub struct KvApi<'a> {
 }
 
 impl KvApi<'_> {
-    /// Reads a key; none when it does not exist.
+    /// Reads a key with its flags, session and indexes; none when it does not exist. Its `value` is
+    /// base64, which [`KvShown::bytes`] decodes. For the value alone, use [`Self::get_bytes`].
     ///
     /// # Errors
     /// As for every request: server unreachable, request refused, or a response that cannot be
@@ -36,7 +37,7 @@ impl KvApi<'_> {
         self.client.api().kv_get(key, options).await
     }
 
-    /// Reads all keys with a prefix, in order.
+    /// Reads all keys with a prefix, in order. [`KvShown::bytes`] decodes their values.
     ///
     /// # Errors
     /// As for every request.

@@ -42,8 +42,8 @@ impl Client {
         // A presence is a request that stays open, so that the registry notices at once when this
         // process dies. Heartbeats name the presence, and only a service with a TTL sends them.
         let presence = match service.ttl {
-            Some(_) => self.hold_presence().map(|held| held.id),
-            None => None,
+            Some(_) if service.ends_with_process => self.hold_presence().map(|held| held.id),
+            Some(_) | None => None,
         };
 
         // If the client watches this service too, the registration uses that watch to notice wrong

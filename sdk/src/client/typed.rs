@@ -62,10 +62,26 @@ impl KvApi<'_> {
         self,
         key: &str,
     ) -> Result<Option<Versioned<T>>, Error> {
+        self.get_decoded(key, Box::new(json)).await
+    }
+
+    /// Reads a key as it was written; none when it does not exist.
+    ///
+    /// # Errors
+    /// As for every request.
+    pub async fn get_bytes(self, key: &str) -> Result<Option<Versioned<Vec<u8>>>, Error> {
+        self.get_decoded(key, Box::new(|bytes| Ok(bytes.to_vec())))
+            .await
+    }
+
+    async fn get_decoded<T>(
+        self,
+        key: &str,
+        decode: Decoder<T>,
+    ) -> Result<Option<Versioned<T>>, Error> {
         let Some(row) = self.get(key, &ReadOptions::default()).await?.value else {
             return Ok(None);
         };
-        let decode: Decoder<T> = Box::new(json);
         Ok(Some(Versioned {
             value: RawValue::of_key(&row)?.decode(&decode)?,
             index: row.modify_index,

@@ -12,6 +12,7 @@ use callboard_proto::api::query::parse_bool;
 use tracing::warn;
 
 use super::builder::{ClientBuilder, SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN};
+use crate::app_variable::AppVariable;
 use crate::error::Error;
 use crate::net::TokenFile;
 
@@ -26,7 +27,7 @@ const PREFIXES: [&str; 2] = ["CALLBOARD", "CONSUL"];
 enum EnvironmentError {
     #[error("…_{name} is {text:?}; accepted: true, false")]
     NotBoolean { name: &'static str, text: String },
-    #[error("CALLBOARD_SIDECAR_NODE needs CALLBOARD_SIDECAR_NODE_ADDRESS")]
+    #[error("CALLBOARD_APP_NODE needs CALLBOARD_APP_NODE_ADDRESS")]
     NodeWithoutAddress,
     /// With the message of [`TokenFile::open`].
     #[error("{0}")]
@@ -46,11 +47,11 @@ impl ClientBuilder {
     /// | `…_CACERT`, `…_CAPATH`, `…_CLIENT_CERT`, `…_CLIENT_KEY`, `…_TLS_SERVER_NAME` | [`crate::http::TlsOptions`] |
     /// | `…_REPORT_TRAFFIC`, `…_CALLER` | [`Self::report_traffic`], [`Self::caller`] |
     ///
-    /// These are the same as for the sidecar: `CALLBOARD_SIDECAR_DATACENTER`,
-    /// `CALLBOARD_SIDECAR_CACHE_DIR`, `CALLBOARD_SIDECAR_AUTH_METHOD` and
-    /// `CALLBOARD_SIDECAR_BEARER_TOKEN_FILE` for a [login](Self::login),
-    /// `CALLBOARD_SIDECAR_NODE` and `CALLBOARD_SIDECAR_NODE_ADDRESS`. [`crate::Service::or_env`]
-    /// reads those of the instance.
+    /// These describe the application: `CALLBOARD_APP_DATACENTER`,
+    /// `CALLBOARD_APP_CACHE_DIR`, `CALLBOARD_APP_AUTH_METHOD` and
+    /// `CALLBOARD_APP_BEARER_TOKEN_FILE` for a [login](Self::login),
+    /// `CALLBOARD_APP_NODE` and `CALLBOARD_APP_NODE_ADDRESS`. [`crate::Service::or_env`]
+    /// reads those of the instance. Their deprecated names begin with `CALLBOARD_SIDECAR_`.
     pub fn from_env() -> Self {
         Self::from_variables(&variable)
     }
@@ -66,19 +67,19 @@ impl ClientBuilder {
     fn from_variables(read: Read<'_>) -> Self {
         let mut builder = Self::default().or_variables(read);
 
-        let sidecar = |name| prefixed(read, "CALLBOARD_SIDECAR", name);
-        builder.datacenter = sidecar("DATACENTER");
-        builder.cache_dir = sidecar("CACHE_DIR").map(PathBuf::from);
-        if let Some(method) = sidecar("AUTH_METHOD") {
-            let file = sidecar("BEARER_TOKEN_FILE");
+        let application = |name| AppVariable::find(read, name).map(|found| found.value);
+        builder.datacenter = application("DATACENTER");
+        builder.cache_dir = application("CACHE_DIR").map(PathBuf::from);
+        if let Some(method) = application("AUTH_METHOD") {
+            let file = application("BEARER_TOKEN_FILE");
             builder = builder.login(method, file.as_deref().unwrap_or(SERVICE_ACCOUNT_TOKEN));
         }
 
-        let Some(node) = sidecar("NODE") else {
+        let Some(node) = application("NODE") else {
             return builder;
         };
         // Without an address of its own, the node has that of the instance.
-        match sidecar("NODE_ADDRESS").or_else(|| sidecar("ADDRESS")) {
+        match application("NODE_ADDRESS").or_else(|| application("ADDRESS")) {
             Some(address) => builder.node(node, address),
             None => builder.refuse(&EnvironmentError::NodeWithoutAddress),
         }
@@ -418,7 +419,7 @@ mod tests {
                 .check()
                 .unwrap_err()
                 .to_string()
-                .contains("CALLBOARD_SIDECAR_NODE_ADDRESS")
+                .contains("CALLBOARD_APP_NODE_ADDRESS")
         );
     }
 

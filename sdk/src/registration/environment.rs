@@ -1,48 +1,47 @@
-//! The description of an instance from environment variables, the same as for the sidecar.
+//! The description of an instance from environment variables.
 
 use callboard_proto::duration::GoDuration;
 
 use super::service::Service;
-
-/// The beginning of the name of every variable.
-const PREFIX: &str = "CALLBOARD_SIDECAR_";
+use crate::app_variable::AppVariable;
 
 impl Service {
-    /// Fills in the missing settings from the environment, with the variables of the sidecar:
+    /// Fills in the missing settings from the environment:
     ///
     /// | Variable | Setting |
     /// | --- | --- |
-    /// | `CALLBOARD_SIDECAR_PORT` | [`Self::port`]; ignored if it is `tcp://…`, as Kubernetes sets it for a Service of that name |
-    /// | `CALLBOARD_SIDECAR_ADDRESS` | [`Self::address`] |
-    /// | `CALLBOARD_SIDECAR_ID` | [`Self::id`] |
-    /// | `CALLBOARD_SIDECAR_TAGS` | [`Self::tags`], separated by commas |
-    /// | `CALLBOARD_SIDECAR_META` | [`Self::meta`] as `KEY=VALUE`, separated by commas |
-    /// | `CALLBOARD_SIDECAR_TTL` | [`Self::ttl`], such as `10s`; replaces one that is set |
+    /// | `CALLBOARD_APP_PORT` | [`Self::port`]; ignored if it is `tcp://…`, as Kubernetes sets it for a Service of that name |
+    /// | `CALLBOARD_APP_ADDRESS` | [`Self::address`] |
+    /// | `CALLBOARD_APP_ID` | [`Self::id`] |
+    /// | `CALLBOARD_APP_TAGS` | [`Self::tags`], separated by commas |
+    /// | `CALLBOARD_APP_META` | [`Self::meta`] as `KEY=VALUE`, separated by commas |
+    /// | `CALLBOARD_APP_TTL` | [`Self::ttl`], such as `10s`; replaces one that is set |
     ///
-    /// [`crate::Client::register`] fails when a variable cannot be used.
+    /// [`crate::Client::register`] fails when a variable cannot be used. Their deprecated names
+    /// begin with `CALLBOARD_SIDECAR_`.
     pub fn or_env(self) -> Self {
         self.or_variables(|name| std::env::var(name).ok())
     }
 
-    /// Fills in the missing settings of a registration from the sidecar's environment variables.
+    /// Fills in the missing settings of a registration from environment variables.
     /// This implements [`Self::or_env`]; `read` returns one variable, so that tests can supply
     /// their own.
     ///
     /// An empty variable counts as unset. An invalid one is remembered, and fails the registration
     /// later.
     fn or_variables(mut self, read: impl Fn(&str) -> Option<String>) -> Self {
-        let variable =
-            |name: &str| read(&format!("{PREFIX}{name}")).filter(|text| !text.is_empty());
+        let find = |setting| AppVariable::find(&read, setting);
+        let variable = |setting| find(setting).map(|found| found.value);
 
-        if let Some(text) = variable("PORT")
+        if let Some(AppVariable { name, value: text }) = find("PORT")
             && self.request.port == 0
         {
             match text.parse() {
                 Ok(port) => self.request.port = port,
                 // Ignore a value such as `tcp://…`: Kubernetes sets this variable by itself if a
-                // Service is named `callboard-sidecar`.
+                // Service is named `callboard-app` or `callboard-sidecar`.
                 Err(_) if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) => {}
-                Err(_) => self.reject_variable("PORT", &text, "a number from 1 to 65535"),
+                Err(_) => self.reject_variable(&name, &text, "a number from 1 to 65535"),
             }
         }
 
@@ -58,21 +57,23 @@ impl Service {
         }
 
         // Metadata is merged: for each key, the application's value takes precedence.
-        for pair in list_items(&variable("META").unwrap_or_default()) {
-            let Some((key, value)) = pair.split_once('=') else {
-                self.reject_variable("META", pair, "KEY=VALUE");
-                continue;
-            };
-            let entry = self.request.meta.entry(key.to_owned());
-            entry.or_insert_with(|| value.to_owned());
+        if let Some(AppVariable { name, value: pairs }) = find("META") {
+            for pair in list_items(&pairs) {
+                let Some((key, value)) = pair.split_once('=') else {
+                    self.reject_variable(&name, pair, "KEY=VALUE");
+                    continue;
+                };
+                let entry = self.request.meta.entry(key.to_owned());
+                entry.or_insert_with(|| value.to_owned());
+            }
         }
 
         // Unlike the others, this variable overrides the application's value. The TTL has a
         // default, so it is not known whether the application set it.
-        if let Some(text) = variable("TTL") {
+        if let Some(AppVariable { name, value: text }) = find("TTL") {
             match GoDuration::parse(&text).ok().and_then(GoDuration::positive) {
                 Some(ttl) => self.ttl = Some(ttl),
-                None => self.reject_variable("TTL", &text, "a duration such as 10s"),
+                None => self.reject_variable(&name, &text, "a duration such as 10s"),
             }
         }
         self
@@ -81,7 +82,7 @@ impl Service {
     /// Remembers the first invalid variable. A builder cannot fail, so `register` reports it.
     fn reject_variable(&mut self, name: &str, text: &str, accepted: &str) {
         self.invalid
-            .get_or_insert_with(|| format!("{PREFIX}{name} is {text:?}; accepted: {accepted}"));
+            .get_or_insert_with(|| format!("{name} is {text:?}; accepted: {accepted}"));
     }
 }
 

@@ -201,7 +201,7 @@ impl Identity {
             reason: format!(
                 "{} is {kind}, which callers on other hosts cannot reach, and the control node is \
                  on another host; listen on 0.0.0.0 or an address of the network, or set \
-                 Service::address or CALLBOARD_SIDECAR_ADDRESS",
+                 Service::address or CALLBOARD_APP_ADDRESS",
                 request.address
             ),
         })

@@ -33,6 +33,7 @@ use super::in_process_check::InProcessCheck;
 pub struct Service {
     pub(super) request: ServiceRequest,
     pub(crate) ttl: Option<Duration>,
+    pub(crate) ends_with_process: bool,
     pub(super) reap_after: Duration,
     pub(super) status: CheckStatus,
     pub(super) output: String,
@@ -74,6 +75,7 @@ impl Service {
                 ..ServiceRequest::default()
             },
             ttl: Some(Duration::from_secs(10)),
+            ends_with_process: true,
             reap_after: Duration::from_secs(60),
             status: CheckStatus::Passing,
             output: String::new(),
@@ -237,6 +239,13 @@ impl Service {
     /// [`super::Registered::set_status`] has no effect.
     pub fn without_ttl(mut self) -> Self {
         self.ttl = None;
+        self
+    }
+
+    /// Lets only the TTL decide when this process ends, for an instance that is another process. By
+    /// default, a Callboard registry makes the instance critical at once.
+    pub fn without_presence(mut self) -> Self {
+        self.ends_with_process = false;
         self
     }
 
