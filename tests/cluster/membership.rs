@@ -453,3 +453,63 @@ fn any_server_transfers_leadership_and_removes_servers() {
         .request("DELETE", &format!("/v1/operator/raft/peer?id={third}"), b"");
     assert_eq!(removed.expect("the server responds").ok().text(), "");
 }
+
+#[test]
+fn servers_without_bootstrap_expect_count_for_the_one_that_has_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = Member::start("s1", dir.path(), &["-server", "-bootstrap-expect", "3"]);
+    let others = ["s2", "s3"].map(|name| Member::start(name, dir.path(), &["-server"]));
+
+    for other in &others {
+        other.join(&first);
+    }
+    others.iter().for_each(wait_for_leader);
+
+    let peers = first.get("/v1/status/peers").unwrap();
+    assert_eq!(peers.as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn a_member_without_bootstrap_expect_prevents_a_second_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut old = vec![
+        bootstrapped("s1", dir.path()),
+        Member::start("s2", dir.path(), &["-server"]),
+    ];
+    old[1].join(&old[0]);
+    callboard_tests::member::wait_for_voters(&old);
+
+    // Without a leader, nothing adds the new servers to the first cluster.
+    old[0].process.kill();
+    let flags = ["-server", "-bootstrap-expect", "2", "-log-level", "debug"];
+    let failed = ("s1".to_owned(), 4);
+    wait::until_true("s1 to fail", LONG, || old[1].members().contains(&failed));
+    let new = ["s3", "s4"].map(|name| Member::start(name, dir.path(), &flags));
+    for server in &new {
+        server.join(&old[1]);
+    }
+    wait::until_true("all members", LONG, || {
+        new.iter().all(|server| {
+            let members = server.members();
+            new.iter()
+                .all(|other| members.contains(&(other.name.clone(), 1)))
+        })
+    });
+
+    let refusals = || -> usize {
+        new.iter()
+            .map(|server| {
+                server
+                    .process
+                    .stderr()
+                    .matches("already in a cluster")
+                    .count()
+            })
+            .sum()
+    };
+    let before = refusals();
+    wait::until_true("further refusals", LONG, || refusals() > before + 2);
+    for server in &new {
+        assert!(!server.process.stderr().contains("started a new cluster"));
+    }
+}

@@ -38,7 +38,8 @@ impl Cluster {
     }
 
     /// Chooses the voters of a new cluster (`bootstrap_expect`): the `expect` live servers with the
-    /// lowest Raft ids. Returns `None` until so many are up, or if a server expects another number.
+    /// lowest Raft ids, and after them all that expect no number. Returns `None` until `expect` are up,
+    /// or if a server expects another number.
     fn expected_servers(&self, expect: u32) -> Option<Vec<(InitialVoter, SocketAddr)>> {
         let members = self.members();
         let own_role = MemberRole::Server {
@@ -51,6 +52,18 @@ impl Cluster {
             .map(|member| &member.info)
             .collect();
 
+        // The same order on every server, so that all of them choose the same list.
+        servers.sort_by_key(|server| server.raft_id);
+
+        // These may be members of a running cluster. All are asked, so that they can refuse.
+        let joining_role = MemberRole::Server {
+            bootstrap: false,
+            expect: 0,
+        };
+        let joining: Vec<_> = servers
+            .extract_if(.., |server| server.role == joining_role)
+            .collect();
+
         // Servers that expect different numbers could start two clusters.
         if let Some(other) = servers.iter().find(|server| server.role != own_role) {
             warn!(
@@ -61,10 +74,8 @@ impl Cluster {
             return None;
         }
 
-        // The same order on every server, so that all of them choose the same list.
-        servers.sort_by_key(|server| server.raft_id);
         let expect = usize::try_from(expect).unwrap_or(usize::MAX);
-        if servers.len() < expect {
+        if servers.len() + joining.len() < expect {
             return None;
         }
 
@@ -77,7 +88,14 @@ impl Cluster {
                 server.rpc,
             )
         };
-        Some(servers.into_iter().take(expect).map(voter).collect())
+        Some(
+            servers
+                .into_iter()
+                .take(expect)
+                .chain(joining)
+                .map(voter)
+                .collect(),
+        )
     }
 
     /// Has every server promise to start a cluster with this list of voters and no other, then
@@ -117,7 +135,7 @@ impl Cluster {
     }
 }
 
-/// Runs until this node is in a cluster; the server with the lowest identity starts it.
+/// Runs until this node is in a cluster; the first of the chosen voters starts it.
 pub(crate) async fn run(cluster: Cluster, expect: u32, stop: CancellationToken) {
     loop {
         tokio::select! {
