@@ -52,6 +52,7 @@ pub use audit_log::AuditLog;
 pub use guard::browser::HostNames;
 pub use guard::limits::{HttpLimits, Rate, RateMode};
 pub use handlers::release::advance_releases;
+pub use handlers::status::why_not_ready;
 pub use serve::dispatch::read_locally;
 pub use serve::listener::{HttpListener, serve};
 pub use serve::route_table::names as routes;

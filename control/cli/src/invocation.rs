@@ -94,7 +94,11 @@ fn split(mut arguments: Vec<OsString>) -> (ExitCodes, OsString, Vec<OsString>) {
         Some(name) if name == "consul" => ExitCodes::Consul,
         _ => ExitCodes::Own,
     };
-    if arguments.first().is_some_and(|word| word == "consul") {
+    // A command for Consul's container image may begin with the path.
+    if arguments
+        .first()
+        .is_some_and(|word| word == "consul" || word == "/bin/consul")
+    {
         exit_codes = ExitCodes::Consul;
         arguments.remove(0);
     }

@@ -1,6 +1,7 @@
 # `cargo debian` copies this file into a folder with the program.
 FROM scratch
 COPY callboard-sidecar /usr/bin/callboard-sidecar
+COPY etc /etc
 COPY doc /usr/share/doc
 USER 65532:65532
 ENTRYPOINT ["/usr/bin/callboard-sidecar"]

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
 
 use crate::package::VERSION;
@@ -21,8 +21,7 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
         let (instruction, rest) = line.split_once(' ').unwrap_or_default();
         let words: Vec<&str> = rest.split(' ').collect();
         match (instruction, &words[..]) {
-            // OCI images have no health check.
-            ("#" | "HEALTHCHECK", _) | ("FROM", ["scratch"]) => {}
+            ("#", _) | ("FROM", ["scratch"]) => {}
             ("COPY", [flags @ .., from, to]) => {
                 let to = format!(".{to}");
                 copy(&context.join(from), &root.join(&to))?;
@@ -30,6 +29,8 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
                     owned.push((owner.to_owned(), to));
                 }
             }
+            ("ENV", [pair]) if config["Env"].is_null() => config["Env"] = json!([pair]),
+            ("HEALTHCHECK", _) => config["Healthcheck"] = health_check(rest)?,
             ("USER", _) => config["User"] = rest.into(),
             ("VOLUME", _) => config["Volumes"][rest] = json!({}),
             ("EXPOSE", _) => {
@@ -51,6 +52,27 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
         output(tar(owner, layer, root).args(["--append", path]))?;
     }
     Ok(config)
+}
+
+/// Docker's field for `HEALTHCHECK`, which OCI reserves and other engines ignore.
+fn health_check(arguments: &str) -> Result<Value> {
+    let (options, command) = arguments
+        .split_once("CMD ")
+        .context("HEALTHCHECK lacks CMD")?;
+    let mut test: Vec<String> = serde_json::from_str(command)?;
+    test.insert(0, "CMD".to_owned());
+
+    let mut check = json!({"Test": test});
+    for option in options.split_whitespace() {
+        let (field, time) = match option.split_once('=') {
+            Some(("--interval", time)) => ("Interval", time),
+            Some(("--start-period", time)) => ("StartPeriod", time),
+            _ => bail!("unknown option of HEALTHCHECK: {option}"),
+        };
+        let seconds: u64 = time.trim_end_matches('s').parse()?;
+        check[field] = (seconds * 1_000_000_000).into();
+    }
+    Ok(check)
 }
 
 /// A port of `EXPOSE` as OCI names it.

@@ -1,4 +1,4 @@
-//! Lays out the files of a program as a Debian package, and as the build context of its image.
+//! Lays out the files of a program as a Debian package, and makes its image of them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,9 +8,9 @@ use anyhow::{Context as _, Result};
 
 use crate::package::{Package, VERSION};
 use crate::programs::Programs;
-use crate::system::{copy, empty, output, write};
+use crate::system::{empty, output, write};
 use crate::target::architecture_of;
-use crate::{image, licences};
+use crate::{image, image_context, licences};
 
 /// The scripts that dpkg runs.
 const SCRIPTS: [(&str, &str); 3] = [
@@ -48,7 +48,7 @@ impl Package {
         self.document(target, maintainer, &root)?;
         self.describe(&programs.native.join(name), &root)?;
         // The build context of the image takes its documents from the package.
-        self.container_folder(&bytes, &root, out)?;
+        image_context::write_for(self, &bytes, &root, target, out)?;
 
         self.write_control_files(&root, architecture, maintainer, bytes.len() / 1024)?;
         // The checksums must be taken after the last file is written.
@@ -124,7 +124,7 @@ impl Package {
         let program = programs.join(self.name);
         let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
         self.document(target, maintainer, &draft)?;
-        self.container_folder(&bytes, &draft, out)?;
+        image_context::write_for(self, &bytes, &draft, target, out)?;
         let path = out.join(format!("{}.tar", self.name));
         image::build(
             &out.join("container").join(self.name),
@@ -202,19 +202,5 @@ impl Package {
                 .arg(&pages),
         )
         .map(drop)
-    }
-
-    /// Writes the build context of the container image.
-    fn container_folder(&self, program: &[u8], root: &Path, out: &Path) -> Result<()> {
-        let folder = out.join("container").join(self.name);
-        write(&folder, "Containerfile", self.container.as_bytes(), 0o644)?;
-        write(&folder, self.name, program, 0o755)?;
-        copy(&root.join("usr/share/doc"), &folder.join("doc"))?;
-        if !self.data.is_empty() {
-            // An empty image has no program that could create it.
-            fs::create_dir_all(folder.join("data"))
-                .context("creating the data directory of the image")?;
-        }
-        Ok(())
     }
 }

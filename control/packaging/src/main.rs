@@ -11,6 +11,7 @@ mod compiler;
 mod debian;
 mod destination;
 mod image;
+mod image_context;
 mod layout;
 mod licences;
 mod package;

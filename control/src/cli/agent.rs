@@ -118,6 +118,18 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
 }
 
 fn hint(error: &Error) -> Option<&'static str> {
+    if matches!(
+        error,
+        Error::Open(_) | Error::ConsulAgentData(_) | Error::Keyring(_)
+    ) && crate::config::is_in_image()
+        && is_denied(error)
+    {
+        return Some(
+            "the image runs as the user 65532; use a named volume at /consul/data, `chown -R 65532` \
+             the mounted directory, or set the user of the container",
+        );
+    }
+
     let Error::Bind { source, .. } = error else {
         return None;
     };
@@ -130,6 +142,13 @@ fn hint(error: &Error) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+fn is_denied(error: &Error) -> bool {
+    let first: &dyn std::error::Error = error;
+    std::iter::successors(Some(first), |error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The welcome text for a user who starts a node for experiments.

@@ -1,5 +1,5 @@
-//! Adds `agent` and `validate` to the client commands, and runs the command that the arguments
-//! name.
+//! Adds `agent`, `validate` and `healthcheck` to the client commands, and runs the command that the
+//! arguments name.
 
 use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use callboard_cli::{ExitCodes, Failure, Invocation, with_examples};
 use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches};
 
-use super::agent;
 use super::validate::{self, Validate};
+use super::{agent, healthcheck};
 use crate::config::AgentFlags;
 
 /// Runs the command line and returns the exit code.
@@ -28,6 +28,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             Err(failure) => exit_codes.report(Err(failure)),
         },
         Some(("validate", matches)) => exit_codes.report(flags(matches).and_then(validate::run)),
+        Some(("healthcheck", _)) => exit_codes.report(healthcheck::run()),
         _ => invocation.run(),
     }
 }
@@ -36,7 +37,9 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 pub(super) fn definition() -> Command {
     let validate =
         Validate::augment_args(Command::new("validate")).about("Check configuration files");
-    callboard_cli::definition([agent_definition(), validate])
+    let healthcheck = Command::new("healthcheck")
+        .about("In the container image: exit with 0 if the node is ready");
+    callboard_cli::definition([agent_definition(), validate, healthcheck])
 }
 
 fn agent_definition() -> Command {
@@ -142,6 +145,7 @@ mod tests {
         for (line, expect) in [
             ("callboard members", ExitCodes::Own),
             ("callboard consul members", ExitCodes::Consul),
+            ("callboard /bin/consul members", ExitCodes::Consul),
             ("/usr/bin/consul members", ExitCodes::Consul),
             ("consul kv get -recurse a", ExitCodes::Consul),
             ("consul -version", ExitCodes::Consul),

@@ -7,6 +7,9 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use super::error::ConfigError;
+use super::image::Image;
+
 /// The values of the variables.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Environment {
@@ -23,24 +26,32 @@ pub(super) struct Environment {
     /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability
     /// itself.
     pub(super) privileged_ports: bool,
+    /// The container, if it is one of our image.
+    pub(super) image: Option<Image>,
 }
 
 impl Environment {
     /// Reads the environment of this process.
-    pub(super) fn read() -> Environment {
+    pub(super) fn read() -> Result<Environment, ConfigError> {
         let variable = |name| {
             std::env::var(name)
                 .ok()
                 .filter(|text| !text.trim().is_empty())
         };
-        Environment {
+        let image = Image::read()?;
+        let default_config_dir = image.as_ref().and_then(|_| Image::config_dir());
+
+        Ok(Environment {
             local_config: variable("CONSUL_LOCAL_CONFIG"),
             bind_interface: variable("CONSUL_BIND_INTERFACE"),
             client_interface: variable("CONSUL_CLIENT_INTERFACE"),
             data_dir: variable("CONSUL_DATA_DIR"),
-            config_dir: variable("CONSUL_CONFIG_DIR").map(PathBuf::from),
+            config_dir: variable("CONSUL_CONFIG_DIR")
+                .map(PathBuf::from)
+                .or(default_config_dir),
             privileged_ports: variable("CONSUL_ALLOW_PRIVILEGED_PORTS").is_some(),
-        }
+            image,
+        })
     }
 
     /// The values as a configuration file would contain them.

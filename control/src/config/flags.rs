@@ -23,6 +23,9 @@ pub struct AgentFlags {
         value_name = "BOOL"
     )]
     pub dev: Option<bool>,
+    /// Run as a single server with the API on all addresses, unless other settings say otherwise
+    #[arg(long, conflicts_with = "dev")]
+    pub single: bool,
     /// Whether the binary was called as `consul`, which names the log file in a directory.
     #[arg(skip)]
     pub as_consul: bool,

@@ -20,7 +20,7 @@ impl Config {
             ..AgentFlags::default()
         };
         let mut sources = resolve::gather(&flags, &environment::Environment::default())?;
-        if !sources.sets("data_dir") {
+        if sources.data_dir().is_none() {
             let stand_in = serde_json::json!({"data_dir": "."});
             sources.tree(Origin::Given("validate"), stand_in)?;
         }
@@ -33,7 +33,7 @@ impl Config {
     /// Names the file or setting and what is accepted.
     pub fn load(flags: &AgentFlags) -> Result<Config, ConfigError> {
         let host = host::Host::read().map_err(ConfigError::Host)?;
-        let environment = environment::Environment::read();
+        let environment = environment::Environment::read()?;
         let sources = resolve::gather(flags, &environment)?;
         resolve::resolve(flags, sources, &host)
     }

@@ -3,7 +3,7 @@
 //! Pure except for reading files: the host and the environment are arguments.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use callboard_cluster::join_command::command_line;
@@ -37,12 +37,15 @@ pub(super) fn gather(
         .map(Format::parse)
         .transpose()?;
 
+    // Lists add up, so what a flag names again must not be read twice.
+    let named = [flags.config_file.as_slice(), &flags.config_dir].concat();
     let mut sources = Sources::default();
-    if let Some(folder) = &environment.config_dir {
-        sources.paths(std::slice::from_ref(folder), format)?;
+    match &environment.config_dir {
+        Some(path) if named.contains(path) => {}
+        Some(path) if path.is_dir() => sources.folder(path, format, &named)?,
+        other => sources.paths(other.as_slice(), format)?,
     }
-    sources.paths(&flags.config_file, format)?;
-    sources.paths(&flags.config_dir, format)?;
+    sources.paths(&named, format)?;
     if let Some(text) = &environment.local_config {
         sources.text(Origin::Given("CONSUL_LOCAL_CONFIG"), text, Format::Hcl)?;
     }
@@ -52,6 +55,17 @@ pub(super) fn gather(
 
     sources.tree(Origin::Given("the environment"), environment.tree())?;
     sources.tree(Origin::Given("the command line"), flags.tree()?)?;
+
+    if let Some(image) = environment.image.as_ref().filter(|_| !flags.is_dev()) {
+        let of_variable = environment.data_dir.as_deref().map(Path::new);
+        let explicit = flags.data_dir.as_deref().or(of_variable);
+        let of_file = sources.data_dir();
+        let chosen = image.data_dir(explicit, of_file.as_deref(), &mut sources.warnings);
+        sources.tree(
+            Origin::Given("the image"),
+            serde_json::json!({"data_dir": chosen}),
+        )?;
+    }
 
     if environment.privileged_ports {
         let reason = "the operating system grants the right to use low ports";
@@ -75,6 +89,9 @@ pub(super) fn resolve(
         mut definitions,
         mut warnings,
     } = sources.finish()?;
+    if flags.single {
+        super::single::complete(&mut file);
+    }
 
     // Values that Consul accepts and this node cannot use are replaced first, with a warning, so
     // that the validation below does not refuse them.

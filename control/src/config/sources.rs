@@ -131,7 +131,7 @@ impl Sources {
     ) -> Result<(), ConfigError> {
         for path in paths {
             if path.is_dir() {
-                self.folder(path, format)?;
+                self.folder(path, format, &[])?;
             } else {
                 // A file given by name is read whatever its extension.
                 self.file(path, format.or(Format::of(path)).unwrap_or(Format::Hcl))?;
@@ -140,11 +140,12 @@ impl Sources {
         Ok(())
     }
 
-    /// Reads the files of a directory with a known extension, in lexical order.
+    /// Reads the files of a directory with a known extension, in lexical order, apart from `skipped`.
     pub(super) fn folder(
         &mut self,
         folder: &Path,
         format: Option<Format>,
+        skipped: &[PathBuf],
     ) -> Result<(), ConfigError> {
         let failed = |source| ConfigError::Read {
             path: folder.to_owned(),
@@ -155,6 +156,7 @@ impl Sources {
             let path = entry.map_err(failed)?.path();
             if let Some(by_ending) = Format::of(&path)
                 && path.is_file()
+                && !skipped.contains(&path)
             {
                 found.push((path, format.unwrap_or(by_ending)));
             }
@@ -255,9 +257,9 @@ impl Sources {
         Ok(())
     }
 
-    /// Whether any source sets a key.
-    pub(super) fn sets(&self, key: &str) -> bool {
-        self.tree.get(key).is_some()
+    /// The data directory of the sources so far.
+    pub(super) fn data_dir(&self) -> Option<PathBuf> {
+        self.tree.get("data_dir")?.as_str().map(PathBuf::from)
     }
 
     /// The merged result.

@@ -691,3 +691,47 @@ fn every_duration_that_is_a_small_number_has_a_warning() {
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings.concat().contains("ttl is 60 nanoseconds"));
 }
+
+#[test]
+fn the_defaults_of_a_single_server_give_way_to_every_setting() {
+    let flags = AgentFlags {
+        single: true,
+        data_dir: Some("absent".into()),
+        ..AgentFlags::default()
+    };
+
+    for (fragment, name, address, bootstraps) in [
+        ("", "callboard", "127.0.0.1", true),
+        ("node_name = \"a\"", "a", "127.0.0.1", true),
+        ("bind_addr = \"10.1.2.3\"", "callboard", "10.1.2.3", true),
+        ("bootstrap_expect = 1", "callboard", "10.1.2.3", false),
+        ("bootstrap_expect = 3", "box", "10.1.2.3", false),
+        ("retry_join = [\"one\"]", "box", "10.1.2.3", false),
+        ("server = false", "box", "10.1.2.3", false),
+    ] {
+        let config = settle(&flags, &[fragment]).unwrap();
+        assert_eq!(config.node_name.as_str(), name, "{fragment}");
+        assert_eq!(config.net.advertise.to_string(), address, "{fragment}");
+        assert_eq!(config.cluster.bootstrap, bootstraps, "{fragment}");
+    }
+}
+
+#[test]
+fn a_file_that_the_environment_and_a_flag_name_is_read_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("join.hcl");
+    std::fs::write(&file, "retry_join = [\"one\"]").unwrap();
+    let environment = Environment {
+        config_dir: Some(directory.path().to_owned()),
+        ..Environment::default()
+    };
+
+    for named in [file, directory.path().join("")] {
+        let flags = AgentFlags {
+            config_file: vec![named],
+            ..dev()
+        };
+        let merged = resolve::gather(&flags, &environment).unwrap().finish();
+        assert_eq!(merged.unwrap().file.retry_join, ["one"]);
+    }
+}

@@ -12,6 +12,7 @@ mod consensus_runtime;
 mod duties;
 #[cfg(feature = "mimalloc")]
 mod free_memory;
+pub(crate) mod health_socket;
 mod hooks;
 mod initial_token;
 pub mod listen;

@@ -101,6 +101,13 @@ impl Server {
         node.keep_registry(&prepared.certificates);
         node.follow_changes();
         node.serve(for_clients, &prepared.certificates);
+        if crate::config::is_in_image() {
+            let serving = super::health_socket::serve(Arc::clone(&node.api));
+            node.tasks.job(
+                "health check of the image",
+                stop.clone().run_until_cancelled_owned(serving),
+            );
+        }
 
         let at = prepared.addresses;
         port_report::log(&config, at.http, at.https, at.dns, at.grpc);

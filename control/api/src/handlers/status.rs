@@ -83,7 +83,8 @@ async fn readiness(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-async fn why_not_ready(api: &Api) -> Option<&'static str> {
+/// The reason why the node should get no requests, if there is one.
+pub async fn why_not_ready(api: &Api) -> Option<&'static str> {
     let cluster = &api.cluster;
     if api.stop.is_cancelled() || cluster.is_leaving() {
         return Some("this node is stopping");
