@@ -69,6 +69,9 @@ pub enum Error {
     /// The client of the control node could not be built; nothing was started.
     #[error("creating the client for the control node")]
     Client(#[source] callboard::Error),
+    /// The Docker engine did not respond at the start; nothing was registered or removed.
+    #[error("reading from the Docker engine")]
+    Docker(#[source] callboard::Cause),
     /// An upstream could not be opened; no port was opened or changed.
     #[error("opening upstream {name}")]
     Upstream {
@@ -125,6 +128,10 @@ impl Error {
     pub fn hint(&self) -> Option<&str> {
         match self {
             Error::Usage { hint, .. } => hint.as_deref(),
+            Error::Docker(_) => Some(
+                "this needs a running engine, and root or the group of its socket; in a container, \
+                 mount /var/run/docker.sock and set `user: root`",
+            ),
             _ => None,
         }
     }

@@ -23,6 +23,7 @@
 //! 13. `registration`: keeps the local application in the catalog.
 //! 14. `admin`: readiness, metrics, status pages and user events.
 //! 15. `server`: starts all of this from a [`Config`], reloads it, and drains it.
+//! 16. `docker`: registers the containers of a host, and carries no traffic.
 //!
 //! # The way of a request
 //!
@@ -42,6 +43,7 @@ compile_error!("the sidecar does not support Windows; use Linux or macOS");
 mod admin;
 mod clients;
 mod config;
+mod docker;
 mod edge;
 mod error;
 mod forward;
@@ -62,6 +64,7 @@ pub use config::{
     OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol, RedirectConfig, RouteConfig,
     RouteMatch, Selection, ServiceConfig, Timeouts, TrustedEdge, UpstreamConfig, UpstreamTls,
 };
+pub use docker::{DockerFlags, register_containers};
 pub use error::Error;
 pub use ports::inherited::Inherited;
 pub use server::addresses::Addresses;

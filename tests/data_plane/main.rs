@@ -28,6 +28,7 @@ mod chaos;
 mod cold_start;
 mod contract;
 mod diagnosis;
+mod docker;
 mod edge;
 mod examples;
 mod failover;

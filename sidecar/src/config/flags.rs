@@ -3,6 +3,7 @@
 //! Every flag is optional; the file and the defaults supply the rest.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -92,6 +93,15 @@ pub struct Flags {
         help_heading = "Local application"
     )]
     address: Option<String>,
+
+    /// Port for callers at that address, if a container engine publishes the port under another number
+    #[arg(
+        long,
+        value_name = "PORT",
+        env = "CALLBOARD_SIDECAR_PUBLISHED_PORT",
+        help_heading = "Local application"
+    )]
+    published_port: Option<NonZeroU16>,
 
     /// Tag, repeatable
     #[arg(
@@ -479,6 +489,7 @@ impl Flags {
             port: self.port.and_then(|ApplicationPort(port)| port),
             id: self.id,
             address: self.address,
+            published_port: self.published_port,
             tags: self.tags,
             meta: parse_meta(&self.meta)?,
             weight: self.weight,
@@ -658,6 +669,14 @@ mod tests {
             ("--upstream a --outbound-pass-outside", "shared port"),
             ("--upstream a,tls-ca=/nonexistent.pem", "/nonexistent.pem"),
             ("--service a --port 1 --weight 0", "weight"),
+            (
+                "--service a --port 1 --published-port 2",
+                "address of the host",
+            ),
+            (
+                "--service a --port auto --address h --published-port 2",
+                "fixed inbound port",
+            ),
         ] {
             let error = load(&arguments.split(' ').collect::<Vec<_>>()).unwrap_err();
             assert!(error.to_string().contains(named), "{arguments}: {error}");

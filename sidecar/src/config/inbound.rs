@@ -134,6 +134,12 @@ impl InboundLayer {
                 )));
             }
         };
+        if listen.port() == 0 && service.published_port.is_some() {
+            return Err(Error::Usage {
+                message: "published_port needs a fixed inbound port".to_owned(),
+                hint: Some("add --inbound 0.0.0.0:21000, and publish that port".to_owned()),
+            });
+        }
         if service.port == 0 && self.application.is_some() {
             return Err(Error::usage(
                 "inbound.application contradicts service.port = \"auto\"",

@@ -4,6 +4,7 @@
 //! its name.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -33,6 +34,9 @@ pub(crate) struct ServiceLayer {
     pub(crate) id: Option<String>,
     /// Address for callers. Default: the node's address.
     pub(crate) address: Option<String>,
+    /// Port for callers at that address, if a container engine publishes the port under another
+    /// number. Default: the inbound port, or else `port`.
+    pub(crate) published_port: Option<NonZeroU16>,
     /// Tags.
     #[serde(default)]
     pub(crate) tags: Vec<String>,
@@ -121,6 +125,7 @@ impl ServiceLayer {
             port: self.port.or(lower.port),
             id: self.id.or(lower.id),
             address: self.address.or(lower.address),
+            published_port: self.published_port.or(lower.published_port),
             tags: non_empty_or(self.tags, lower.tags),
             meta: if self.meta.is_empty() {
                 lower.meta
@@ -156,6 +161,7 @@ impl ServiceLayer {
         // These settings describe an instance, so their user has forgotten the port.
         let describes_instance = has_check
             || self.id.is_some()
+            || self.published_port.is_some()
             || self.weight.is_some()
             || !self.tags.is_empty()
             || !self.meta.is_empty();
@@ -202,6 +208,12 @@ impl ServiceLayer {
             return Err(Error::usage("weight must be at least 1"));
         }
 
+        if self.published_port.is_some() && self.address.is_none() && self.node_address.is_none() {
+            return Err(Error::usage(
+                "published_port needs the address of the host: service.address",
+            ));
+        }
+
         // Callers read the zone of an instance from its metadata.
         let mut meta = self.meta;
         if let Some(zone) = self.zone {
@@ -215,6 +227,7 @@ impl ServiceLayer {
             port,
             id: self.id,
             address: self.address,
+            published_port: self.published_port.map(NonZeroU16::get),
             tags: self.tags,
             meta,
             weight: self.weight,

@@ -239,6 +239,8 @@ pub struct ServiceConfig {
     pub id: Option<String>,
     /// The address for callers; by default the node's.
     pub address: Option<String>,
+    /// The port for callers, if it is mapped.
+    pub published_port: Option<u16>,
     /// Tags.
     pub tags: Vec<String>,
     /// Free key-value pairs.

@@ -101,6 +101,7 @@ fn service(service: &ServiceConfig) -> Value {
         ("address", service.address.as_deref().into()),
         ("tags", json!(service.tags)),
         ("meta", json!(service.meta)),
+        ("published_port", service.published_port.into()),
         ("weight", service.weight.into()),
         ("check_http", service.check_http.as_deref().into()),
         ("live_http", service.live_http.as_deref().into()),

@@ -278,6 +278,11 @@ impl Registration {
         self.reason
             .send_replace(Some(format!("service {}: leaving", self.service)));
         let drained = registered.drain_with(Drain { settle, grace }, finish).await;
+
+        // The SDK has logged a failure.
+        if !drained.deregistered {
+            return;
+        }
         tracing::info!(
             service = self.service,
             finished = drained.finished,
@@ -330,13 +335,14 @@ fn declare_inbound(mut service: Service, inbound: &InboundConfig) -> Service {
 /// Describes the instance for the registry, without its checks. Callers use the inbound port, if
 /// there is one.
 fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) -> Service {
-    let port = inbound.map_or(config.port, |ports| ports.requests.port());
+    let own_port = inbound.map_or(config.port, |ports| ports.requests.port());
+    let port = config.published_port.unwrap_or(own_port);
     let mut service = Service::new(&config.name)
         .port(port)
         .tags(&config.tags)
         .metas(config.meta.clone());
-    if let Some(ports) = inbound {
-        // The UDP port on which callers ask for the load of this instance.
+    if let Some(ports) = inbound.filter(|_| config.published_port.is_none()) {
+        // The UDP port on which callers ask for the load of this instance. It is not published.
         service = service.probed_on(ports.probes);
     }
     if let Some(id) = &config.id {
@@ -351,7 +357,7 @@ fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) ->
 
     // Copies of one command differ only in their ports. `bound` puts the port into the ID, so that
     // two copies that start together do not compete for one.
-    if config.port == 0 {
+    if config.port == 0 || config.published_port.is_some() {
         service = service.bound((Ipv4Addr::UNSPECIFIED, port).into());
     }
 

@@ -73,6 +73,8 @@ impl Reach {
         front: Front,
         own_port: Option<OwnPort>,
     ) -> Reach {
+        warn_of_unmapped_port(config, front);
+
         Reach {
             client,
             service: config.name.clone(),
@@ -182,6 +184,23 @@ impl Reach {
         hosts.peek()?;
         let own = hosts.find(|host| host.parse().is_ok_and(is_own));
         Some(own.unwrap_or_default().to_owned())
+    }
+}
+
+/// No check inside a container can tell whether its port is published under the same number.
+fn warn_of_unmapped_port(config: &ServiceConfig, front: Front) {
+    let address = config.address.as_ref().and_then(|text| text.parse().ok());
+    let is_in_container = ["/.dockerenv", "/run/.containerenv"]
+        .iter()
+        .any(|mark| std::path::Path::new(mark).exists());
+
+    if is_in_container && config.published_port.is_none() && address.is_some_and(|ip| !is_own(ip)) {
+        let (Front::Inbound(listening) | Front::Application(listening)) = front;
+        tracing::warn!(
+            port = listening.port(),
+            hint = "name the port of the host with --published-port",
+            "registering the inner port with an address outside this container"
+        );
     }
 }
 

@@ -1,6 +1,7 @@
 //! A service that is started by one command: the ports that `run` chooses, what it checks and
 //! declares, its calls to outside services, and a start that has to wait.
 
+mod container;
 mod declared;
 mod exec;
 mod log;

@@ -1,8 +1,8 @@
 //! The application that `callboard-sidecar run -- COMMAND` starts.
 //!
 //! The sidecar exits when the application does. In a shutdown its process group gets SIGTERM after
-//! the last inbound request, while its upstreams can still be called. SIGQUIT and SIGUSR1 are
-//! passed on to its first process at once, SIGHUP and SIGUSR2 only on request.
+//! the last inbound request, while its upstreams can still be called. `signals` says what its first
+//! process gets before that.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -18,26 +18,18 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 
 use crate::process_group::ProcessGroup;
+use crate::signals::SignalFlags;
 
 /// How often a shutdown looks for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
 /// A shell reports a process that a signal has ended with this number plus that of the signal.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
-/// A signal that operators send to the sidecar itself. It would end an application that does not
-/// expect it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-#[value(rename_all = "UPPER")]
-pub(crate) enum OwnSignal {
-    #[value(alias = "SIGHUP")]
-    Hup,
-    #[value(alias = "SIGUSR2")]
-    Usr2,
-}
-
 /// A running application. It is killed when this is dropped.
 pub(crate) struct Application {
     group: ProcessGroup,
+    first_process: Pid,
+    stop_signal: Option<Signal>,
     status: watch::Receiver<Option<ExitStatus>>,
 }
 
@@ -45,15 +37,14 @@ impl Application {
     /// Starts the application of `callboard-sidecar run -- COMMAND` as a child process. It gets its
     /// own process group, so that a shutdown can signal all of its processes.
     ///
-    /// `variables` are added to its environment. SIGQUIT, SIGUSR1 and the signals in `forwarded` are passed on to it when the sidecar
-    /// receives them.
+    /// `variables` are added to its environment.
     pub(crate) fn start(
         command: &[String],
         variables: &BTreeMap<String, String>,
-        forwarded: &[OwnSignal],
+        signals: &SignalFlags,
     ) -> anyhow::Result<Application> {
         // Before the application starts, or it would inherit a signal that our parent has ignored.
-        let listeners = listen(forwarded)?;
+        let listeners = listen(signals)?;
 
         // The new group is in the background, so reading from the terminal would suspend it
         // (SIGTTIN). Give it no input in that case.
@@ -67,7 +58,12 @@ impl Application {
         // A watchdog process kills the group if the sidecar dies, even by SIGKILL.
         let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
         let status = watch_exit(child);
-        let application = Application { group, status };
+        let application = Application {
+            group,
+            first_process: pid,
+            stop_signal: signals.stop(),
+            status,
+        };
 
         for (signal, received) in listeners {
             application.forward_signal(pid, signal, received);
@@ -100,7 +96,19 @@ impl Application {
 
     /// Asks the application to end, and waits for the exit of all its processes.
     pub(crate) async fn terminate(&self) {
-        self.group.terminate();
+        ProcessGroup::adopt_orphans();
+
+        // A server with a signal of its own stops its workers itself, which may read it differently.
+        if let Some(signal) = self.stop_signal.filter(|_| self.status().is_none()) {
+            match kill_process(self.first_process, signal) {
+                Ok(()) => self.ended().await,
+                Err(error) => {
+                    tracing::warn!(%error, "could not send the stop signal; sending SIGTERM");
+                }
+            }
+        }
+
+        self.group.signal(Signal::TERM);
         self.ended().await;
         while !self.group.is_empty() {
             tokio::time::sleep(POLL).await;
@@ -163,14 +171,9 @@ pub(crate) fn spawn(
 }
 
 /// Installs a handler for each signal that is passed on to the application.
-fn listen(requested: &[OwnSignal]) -> anyhow::Result<Vec<(Signal, unix::Signal)>> {
-    let requested = requested.iter().map(|signal| match signal {
-        OwnSignal::Hup => Signal::HUP,
-        OwnSignal::Usr2 => Signal::USR2,
-    });
-
+fn listen(signals: &SignalFlags) -> anyhow::Result<Vec<(Signal, unix::Signal)>> {
     let mut listeners = Vec::new();
-    for signal in requested.chain([Signal::QUIT, Signal::USR1]) {
+    for signal in signals.forwarded() {
         let kind = SignalKind::from_raw(signal.as_raw());
         let received = unix::signal(kind).context("listening for signals to pass on")?;
         listeners.push((signal, received));

@@ -15,6 +15,7 @@ mod process;
 mod process_group;
 mod reload;
 mod serve;
+mod signals;
 mod systemd;
 mod tail;
 
@@ -26,11 +27,11 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use anyhow::Context;
-use application::OwnSignal;
-use callboard_sidecar::{Config, EdgeFlags, Error, Flags, Server};
+use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, Flags, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use log::Log;
 use process::{print, single_thread_runtime};
+use signals::SignalFlags;
 use tracing::Level;
 
 /// The commit of the sources. Only this file depends on it, so a commit compiles no library again.
@@ -60,6 +61,7 @@ Examples:
   callboard-sidecar run --service api --port auto --upstream users -- npm start
   callboard-sidecar exec --upstream db -- psql -h 127.0.0.1 -p {port}
   callboard-sidecar edge --cert-dir /etc/certs --route shop.example.com=web
+  callboard-sidecar docker --address 10.0.0.5
   callboard-sidecar --upstream payments=127.0.0.1:9101
   callboard-sidecar --service web --port 8080 --check-http /health
   callboard-sidecar --config /etc/callboard/sidecar.toml")]
@@ -82,10 +84,8 @@ Examples:
     Run {
         #[command(flatten)]
         flags: Box<Flags>,
-        /// Pass these signals of the sidecar on to the application too, such as HUP for one that
-        /// reloads on it
-        #[arg(long, value_name = "SIGNAL", value_delimiter = ',', ignore_case = true)]
-        forward_signal: Vec<OwnSignal>,
+        #[command(flatten)]
+        signals: SignalFlags,
         /// Command that starts the application, such as -- ./server --port {port}
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
@@ -116,6 +116,12 @@ Examples:
         #[command(flatten)]
         edge: Box<EdgeFlags>,
     },
+    /// Register the containers of this host by their labels, such as SERVICE_NAME=web
+    #[command(after_help = "\
+Examples:
+  callboard-sidecar docker --address 10.0.0.5   with their published ports
+  callboard-sidecar docker --network shop       with their addresses in that network")]
+    Docker(DockerFlags),
     /// Check the settings and exit
     #[command(
         after_help = "Examples:\n  callboard-sidecar check --config /etc/callboard/sidecar.toml"
@@ -123,15 +129,8 @@ Examples:
     Check {
         #[command(flatten)]
         flags: Box<Flags>,
-        /// As for run
-        #[arg(
-            long,
-            value_name = "SIGNAL",
-            value_delimiter = ',',
-            ignore_case = true,
-            hide = true
-        )]
-        forward_signal: Vec<OwnSignal>,
+        #[command(flatten)]
+        signals: SignalFlags,
     },
     /// Drain the sidecar of this pod, and wait for its last inbound request; it needs --drain-hooks
     #[command(after_help = "Examples:\n  callboard-sidecar drain 9102")]
@@ -202,28 +201,31 @@ fn main() -> ExitCode {
 
 /// Executes the command, and returns the exit code of the process.
 fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
-    let start = |flags, command: &[String], forwarded: &[OwnSignal]| {
-        serve::start(flags, command, forwarded, log, COMMIT)
+    let start = |flags, command: &[String], signals: &SignalFlags| {
+        serve::start(flags, command, signals, log, COMMIT)
     };
     let Some(command) = arguments.command else {
-        return start(arguments.flags, &[], &[]);
+        return start(arguments.flags, &[], &SignalFlags::default());
     };
 
     // `run` and `exec` have the exit code of their command.
     match command {
         Command::Run {
             flags,
-            forward_signal,
+            signals,
             command,
-        } => return start(*flags, &command, &forward_signal),
+        } => return start(*flags, &command, &signals),
         Command::Exec { flags, command } => {
             return single_thread_runtime()?.block_on(exec::run(*flags, &command));
         }
-        Command::Edge { flags, edge } => return start(flags.with_edge(*edge), &[], &[]),
+        Command::Edge { flags, edge } => {
+            return start(flags.with_edge(*edge), &[], &SignalFlags::default());
+        }
         Command::Check { flags, .. } => {
             let config = Config::load(*flags)?;
             single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
         }
+        Command::Docker(flags) => single_thread_runtime()?.block_on(register_containers(flags))?,
         Command::Drain { port } => drain(port)?,
         Command::Tail(tail) => single_thread_runtime()?.block_on(tail.run())?,
         Command::Schema => print(&format!("{:#}\n", Config::schema()))?,
@@ -233,6 +235,23 @@ fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("writing to {}", directory.display()))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `docker` until SIGTERM or SIGINT.
+async fn register_containers(flags: DockerFlags) -> anyhow::Result<()> {
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        commit = COMMIT,
+        "starting"
+    );
+    callboard::check::open_files::raise();
+
+    let panicked = panics::watch();
+    let stop = panicked.run_until_cancelled(callboard::signal::shutdown());
+    callboard_sidecar::register_containers(flags, stop).await?;
+
+    anyhow::ensure!(!panicked.is_cancelled(), "stopped because a task panicked");
+    Ok(())
 }
 
 /// Leaves the flags for a local application out of the help of `edge`, which rarely has one.

@@ -47,15 +47,13 @@ impl ProcessGroup {
         Ok(ProcessGroup { id, watchdog })
     }
 
-    /// Sends SIGTERM to every process.
-    pub(crate) fn terminate(&self) {
-        // An ended process counts until it is reaped, which the first process of a container may
-        // never do.
+    /// Prepares for [`Self::is_empty`]. An ended process counts until it is reaped, which the first
+    /// process of a container may never do.
+    pub(crate) fn adopt_orphans() {
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
             tracing::debug!(%error, "could not adopt the children of the application");
         }
-        self.signal(Signal::TERM);
     }
 
     /// Returns whether every process has ended. Call it only after the leader's status was
@@ -66,7 +64,8 @@ impl ProcessGroup {
         test_kill_process_group(self.id) == Err(Errno::SRCH)
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal to every process.
+    pub(crate) fn signal(&self, signal: Signal) {
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {

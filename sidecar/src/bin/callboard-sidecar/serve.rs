@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
+use rustix::process::Signal;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::application::{Application, OwnSignal, with_port};
+use crate::application::{Application, with_port};
 use crate::log::Log;
 use crate::process::{print, single_thread_runtime};
+use crate::signals::SignalFlags;
 use crate::{panics, reload, systemd};
 
 /// How long the start waits for a reader of standard output.
@@ -25,7 +27,7 @@ const PRINT_MAX: Duration = Duration::from_secs(5);
 pub(crate) fn start(
     flags: Flags,
     command: &[String],
-    forwarded: &[OwnSignal],
+    signals: &SignalFlags,
     log: &Log,
     commit: &str,
 ) -> anyhow::Result<ExitCode> {
@@ -52,7 +54,7 @@ pub(crate) fn start(
 
     // This runtime carries watches, the registration and the admin port; requests have threads of
     // their own.
-    single_thread_runtime()?.block_on(serve(config, flags, command, forwarded, log))
+    single_thread_runtime()?.block_on(serve(config, flags, command, signals, log))
 }
 
 /// Returns whether the application seems to be a program that a user runs by hand.
@@ -64,12 +66,12 @@ fn seems_a_client(config: &Config) -> bool {
 /// Returns the application's exit code, or success without an application.
 ///
 /// `command` starts the application as a child process, and is empty if the sidecar runs alone.
-/// `forwarded` are the signals to pass on to it. `flags` are kept to reload the settings.
+/// `flags` are kept to reload the settings.
 async fn serve(
     config: Config,
     flags: Flags,
     command: &[String],
-    forwarded: &[OwnSignal],
+    signals: &SignalFlags,
     log: &Log,
 ) -> anyhow::Result<ExitCode> {
     // Install the signal handlers first, because these signals would otherwise kill the process.
@@ -77,11 +79,12 @@ async fn serve(
     // process.
     let mut terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
+    let mut own_stop = listen_for_own_stop(signals)?;
     let panicked = panics::watch();
     let reloads = reload::follow(flags)?;
     let runs_alone = command.is_empty();
     let replacements = replacement_requests(runs_alone)?;
-    ignore_unused_signal(runs_alone, forwarded)?;
+    ignore_unused_signal(runs_alone, signals)?;
 
     // Bind the ports before the application starts, so that it can call them at once. Sockets can
     // be inherited from systemd, or from the old process in a hot restart.
@@ -98,7 +101,7 @@ async fn serve(
         None
     } else {
         let command = with_port(command, server.addresses().application_port);
-        let started = Application::start(&command, &server.environment(), forwarded)?;
+        let started = Application::start(&command, &server.environment(), signals)?;
         Some(Arc::new(started))
     };
 
@@ -132,6 +135,7 @@ async fn serve(
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
+            _ = own_stop.recv() => {}
             () = ended(application.as_deref()) => {
                 if let Some(status) = application.as_deref().and_then(Application::status) {
                     application_exit.get_or_init(|| status);
@@ -152,6 +156,14 @@ async fn serve(
 
     anyhow::ensure!(!panicked.is_cancelled(), "stopped because a task panicked");
     Ok(application.map_or(ExitCode::SUCCESS, |application| application.exit_code()))
+}
+
+/// Listens for the stop signal of the application, which a container engine sends to the sidecar.
+fn listen_for_own_stop(signals: &SignalFlags) -> anyhow::Result<tokio::signal::unix::Signal> {
+    // A second listener for SIGINT would make one signal count as two, which ends the drain.
+    let own = signals.stop().filter(|signal| *signal != Signal::INT);
+    let kind = SignalKind::from_raw(own.unwrap_or(Signal::TERM).as_raw());
+    signal(kind).context("listening for the stop signal")
 }
 
 /// Prints the line of JSON with the addresses and the process id.
@@ -175,11 +187,11 @@ fn announce_drain(log: &Log) {
 }
 
 /// Ignores SIGUSR1 or SIGUSR2, where neither the sidecar nor an application takes it.
-fn ignore_unused_signal(runs_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Result<()> {
+fn ignore_unused_signal(runs_alone: bool, signals: &SignalFlags) -> anyhow::Result<()> {
     if runs_alone {
         let hint = "SIGHUP opens the access log again";
         ignore(SignalKind::user_defined1(), "SIGUSR1", hint)?;
-    } else if !forwarded.contains(&OwnSignal::Usr2) {
+    } else if !signals.forwarded().any(|signal| signal == Signal::USR2) {
         let hint = "a sidecar with an application cannot be replaced; --forward-signal USR2 passes \
                     the signal on";
         ignore(SignalKind::user_defined2(), "SIGUSR2", hint)?;

@@ -1,0 +1,22 @@
+//! `callboard-sidecar docker`: registers the containers of one host by their labels.
+//!
+//! `engine` reads from Docker, and `follow` keeps the list of each running `container` current.
+//! `labels`, `address` and `check` turn one into an `instance` for each labelled port; they are pure.
+//! `run` starts a task for each `registration`, and `leftovers` removes the rows that have none.
+
+mod address;
+mod check;
+mod container;
+mod engine;
+mod flags;
+mod follow;
+mod instance;
+mod labels;
+mod leftovers;
+mod registration;
+mod run;
+#[cfg(test)]
+mod tests;
+
+pub use flags::DockerFlags;
+pub use run::register_containers;

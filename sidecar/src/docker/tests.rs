@@ -1,0 +1,148 @@
+//! Labels by example, on containers that a real engine has described.
+
+use callboard_proto::definition::Probe;
+use serde_json::{Value, json};
+
+use super::address::Addressing;
+use super::follow::Host;
+use super::instance::{Instance, Wanted};
+
+/// `tests/install/docker/recording.rs` has the containers, and records this file.
+const RECORDED: &str = include_str!("recorded.jsonl");
+
+/// What a recorded container asks for with these labels. A leading `$` makes one a variable.
+fn wanted(service: &str, addressing: &Addressing, labels: &str) -> Wanted {
+    let scene: Value = serde_json::from_str(RECORDED.lines().next().unwrap()).unwrap();
+    let name = format!("/callboard-trial-{service}-1");
+    let mut inspected = scene["inspected"].as_array().unwrap().iter();
+    let mut container = inspected.find(|it| it["Name"] == name).unwrap().clone();
+
+    let (variables, labels): (Vec<&str>, Vec<&str>) = labels
+        .split_whitespace()
+        .partition(|word| word.starts_with('$'));
+    container["Config"]["Env"] = variables
+        .iter()
+        .map(|pair| pair.replace('$', "SERVICE_"))
+        .collect();
+    container["Config"]["Labels"] = json!({});
+    for (key, value) in labels.iter().filter_map(|pair| pair.split_once('=')) {
+        container["Config"]["Labels"][format!("SERVICE_{key}")] = value.into();
+    }
+
+    let host = Host {
+        containers: Some([(name, serde_json::from_value(container).unwrap())].into()),
+        ..Host::default()
+    };
+    Wanted::on(&host, "h1", addressing).unwrap()
+}
+
+fn published(service: &str, labels: &str) -> Wanted {
+    wanted(
+        service,
+        &Addressing::Published("10.0.0.5".to_owned()),
+        labels,
+    )
+}
+
+fn only(mut wanted: Wanted) -> Instance {
+    assert_eq!(wanted.instances.len(), 1, "{:?}", wanted.refused);
+    wanted.instances.pop_first().unwrap().1.0
+}
+
+#[test]
+fn each_labelled_port_becomes_an_instance() {
+    for (container, labels, expected) in [
+        ("web", "", ""),
+        ("web", "$URL=a", ""),
+        ("web", "NAME=a IGNORE=true", ""),
+        ("web", "$NAME=a", "a:18080"),
+        ("web", "$NAME=a NAME=b IGNORE=false", "b:18080"),
+        ("web", "$80_NAME=a NAME=b", "a:18080"),
+        ("web", "TAGS=a", "nginx:18080"),
+        ("several", "80_NAME=a TAGS=b", "a:18081"),
+        (
+            "several",
+            "NAME=a 81_IGNORE=1 9000_IGNORE=1",
+            "a-443:18082 a-53:18053 a-80:18081",
+        ),
+        ("on-host", "8080_NAME=a", "a:8080"),
+    ] {
+        let wanted = published(container, labels);
+        let instances = wanted.instances.values();
+        let found: Vec<String> = instances
+            .map(|(it, _)| format!("{}:{}", it.service, it.address.port))
+            .collect();
+
+        assert_eq!(found.join(" "), expected, "{labels}");
+        assert!(wanted.refused.is_empty(), "{:?}", wanted.refused);
+    }
+}
+
+#[test]
+fn a_wrong_port_is_named_and_the_other_goes_on() {
+    for (labels, reason) in [
+        ("81_NAME=b", "at 10.0.0.5:18084 and at 10.0.0.5:18085"),
+        ("9000_NAME=b", "port 9000 is not published at 10.0.0.5"),
+        ("82_NAME=b", "port 82 is not published"),
+        ("443_NAME=b ID=same", "the ID same is ambiguous"),
+        ("443_CHECK_HTTP=health", "expected a path"),
+        (
+            "443_CHECK_INTERVAL=5",
+            "SERVICE_443_CHECK_INTERVAL is \"5\"",
+        ),
+        ("443_CHECK_HTPP=/", "SERVICE_443_CHECK_HTPP is not a known"),
+        ("443_CHECK_SCRIPT=true", "HEALTHCHECK"),
+        ("443_CHECK_HTTP=/ 443_CHECK_TCP=true", "two checks"),
+    ] {
+        let wanted = published("several", &format!("80_NAME=a {labels}"));
+        let (container, found) = wanted.refused.first().expect(labels);
+
+        assert_eq!(container, "callboard-trial-several-1");
+        assert!(found.contains(reason), "{found}");
+        assert_eq!(only(wanted).service, "a");
+    }
+}
+
+#[test]
+fn other_keys_are_metadata_unless_they_seem_secret() {
+    let labels = r"NAME=a TAGS=b\,c,,d $REGION=eu $DB_PASSWORD=x $DB=db://u:x@h ROUTING_KEY=k";
+    let instance = only(published("web", labels));
+
+    assert_eq!(instance.id, "h1:callboard-trial-web-1:80");
+    assert_eq!(instance.tags, ["b,c", "d"]);
+    assert!(
+        instance
+            .meta
+            .keys()
+            .eq(["callboard-started", "region", "routing_key"])
+    );
+    assert_eq!(instance.withheld, ["SERVICE_DB", "SERVICE_DB_PASSWORD"]);
+}
+
+#[test]
+fn a_check_goes_to_the_container_itself() {
+    let network = Addressing::Network("callboard-trial_default".to_owned());
+    let inner = only(wanted("several", &network, "80_NAME=a")).address;
+    assert_eq!(inner.port, 80);
+    let probe = |container, labels| Some(only(published(container, labels)).check?.probe);
+
+    let address = inner.to_string().into();
+    assert_eq!(
+        probe("several", "80_NAME=a"),
+        Some(Probe::Tcp { address, tls: None })
+    );
+    let Some(Probe::Http(http)) = probe("several", "80_CHECK_HTTPS=/up CHECK_TCP=true") else {
+        panic!("the check of the port is not used");
+    };
+    assert_eq!(*http.url, format!("https://{inner}/up"));
+
+    assert_eq!(probe("several", "53_NAME=a"), None);
+    assert_eq!(probe("web", "NAME=a"), None, "it has a HEALTHCHECK");
+}
+
+#[test]
+fn a_container_outside_the_network_is_named_with_its_own() {
+    let wanted = wanted("web", &Addressing::Network("default".to_owned()), "NAME=a");
+    let (_, reason) = wanted.refused.first().unwrap();
+    assert!(reason.ends_with("[callboard-trial_default]"), "{reason}");
+}
