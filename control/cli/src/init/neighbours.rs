@@ -7,14 +7,15 @@ use serde::de::IgnoredAny;
 use super::directory::{Directory, Node};
 use super::units::{Units, Uses};
 use crate::client::{Api, Target};
-use crate::error::{Failure, Kind};
+use crate::error::Failure;
 use crate::output::print_note;
 use crate::resolve::nearest;
 
 /// The first of the ports that `ports.sh` closes.
 const FIRST_CLOSED_PORT: u16 = 61_000;
 
-/// Refuses a port that another unit has on one of the hosts.
+/// Names a port that another unit has on one of the hosts. That one may be changed next, so this is
+/// no error.
 pub(super) fn check_ports(
     cluster: &Directory,
     hosts: &[Node],
@@ -25,9 +26,10 @@ pub(super) fn check_ports(
         let units = Units::of(cluster, host);
         for other in units.services()?.iter().filter(|it| *it != service) {
             if let Some(port) = units.uses(other)?.ports.intersection(&uses.ports).next() {
-                let text = format!("{other} has the port {port} on {} already", host.name);
-                return Err(Failure::new(Kind::Conflict, text)
-                    .hint(format!("choose another port, or change {other} first")));
+                print_note(format!(
+                    "warning: {other} has the port {port} on {} too; only one of them can start",
+                    host.name
+                ));
             }
         }
     }
