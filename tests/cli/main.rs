@@ -9,6 +9,7 @@ mod basics;
 mod bridge;
 mod calls;
 mod completion;
+mod config_apply;
 mod datacenters;
 mod doctor;
 mod exec;

@@ -22,21 +22,6 @@ pub(crate) fn kinds() -> impl Iterator<Item = &'static str> {
     own.chain(["sameness-group"])
 }
 
-/// The position of a kind in the order of writing: an entry follows those that it refers to.
-pub(crate) fn kind_order(kind: &str) -> usize {
-    match kind.parse() {
-        Ok(EntryKind::ProxyDefaults | EntryKind::Mesh | EntryKind::JwtProvider) => 0,
-        Ok(EntryKind::InlineCertificate | EntryKind::FileSystemCertificate) => 1,
-        Ok(EntryKind::ServiceDefaults) => 2,
-        Ok(EntryKind::ServiceResolver) => 3,
-        Ok(EntryKind::ServiceSplitter) => 4,
-        Ok(EntryKind::ServiceRouter) => 5,
-        Ok(EntryKind::HttpRoute | EntryKind::TcpRoute) => 7,
-        Ok(EntryKind::BoundApiGateway) => 8,
-        _ => 6,
-    }
-}
-
 /// Adds an entry in the form in which Callboard stores it. One that Callboard cannot decode stays
 /// as it is, so that its write is refused with the reason.
 fn put_entry(contents: &mut RegistryContents, kind: &str, mut entry: Value) {

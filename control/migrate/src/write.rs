@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_node::api_shared::target::Target;
+use callboard_node::catalog::entry_order::kind_order;
 use callboard_proto::acl::rows::ANONYMOUS;
 use futures_util::{StreamExt as _, stream};
 use http::Method;
@@ -14,7 +15,6 @@ use crate::document::{Change, Refused, RegistryContents, Row, RowKind};
 use crate::error::Error;
 use crate::json::{rows, text, without};
 use crate::remote::Remote;
-use crate::rules::kind_order;
 use crate::{hosts, intentions};
 
 /// The number of nodes that are written at a time.

@@ -16,7 +16,7 @@ use super::rows::Needs::{
     self, DeniedOnly, KnownToken, Nothing, Read, ReadInvalid, Rows, Transaction, Write,
     WriteInvalid,
 };
-use super::rows::{EXEMPT, TABLE};
+use super::rows::{EXEMPT, table};
 use super::world::{Asked, Caller, UNKNOWN_SECRET, World};
 
 /// Response header: rows were left out for want of permission.
@@ -73,7 +73,7 @@ fn responses(world: &World) -> Vec<Vec<String>> {
     let paths = description::paths(&world.node.http, Some(MANAGEMENT));
     let mut rows = Vec::new();
     let mut wrong = Vec::new();
-    for (method, asked, body, needs) in TABLE {
+    for (method, asked, body, needs) in table() {
         let operation = description::template(&paths, asked).unwrap_or(asked);
         let mut row = vec![
             format!("{method} {operation}"),
@@ -233,8 +233,7 @@ fn fails_otherwise(reply: &Reply) -> Result<(), String> {
 fn the_table_covers_every_operation_of_the_api_description() {
     let world = World::new(serde_json::json!({}));
     let paths = description::paths(&world.node.http, Some(MANAGEMENT));
-    let rows: BTreeSet<(&str, &str)> = TABLE
-        .iter()
+    let rows: BTreeSet<(&str, &str)> = table()
         .filter_map(|(method, path, ..)| Some((*method, description::template(&paths, path)?)))
         .collect();
     let exempt: BTreeSet<(&str, &str)> = EXEMPT
@@ -257,12 +256,12 @@ fn the_table_covers_every_operation_of_the_api_description() {
     }
     assert!(
         without.is_empty(),
-        "operations without a row in TABLE or EXEMPT: {without:#?}"
+        "operations without a row in the table or EXEMPT: {without:#?}"
     );
     for operation @ (method, path) in &exempt {
         assert!(
             !rows.contains(operation),
-            "{method} {path} is in EXEMPT and in TABLE"
+            "{method} {path} is in EXEMPT and in the table"
         );
         assert!(
             paths

@@ -107,6 +107,7 @@ fn every_write_refuses_or_names_a_misspelt_field() {
             "/v1/txn" => json!([{"KV": {"Verb": "delete-tree", "Misspelt": "x"}}]),
             "/v1/catalog/deregister" => json!({"Node": "outside", "Misspelt": "x"}),
             "/v1/config" => json!({"Kind": "service-defaults", "Name": "web", "Misspelt": "x"}),
+            "/v1/config-plan" => json!([{"Kind": "mesh", "Misspelt": "x"}]),
             "/v1/coordinate/update" => {
                 json!({
                     "Node": "outside",

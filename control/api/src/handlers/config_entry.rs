@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use callboard_cluster::acl::{Access, Denial};
 use callboard_node::catalog::chain_change::ChainChange;
 use callboard_node::catalog::client_rules::check_entry;
 use callboard_node::catalog::declared_protocol::implied_defaults;
@@ -78,23 +79,36 @@ pub(super) async fn write(
 ) -> Result<bool, Failure> {
     let entry =
         ConfigEntry::decode(body).map_err(|error| Failure::BadRequest(error.to_string()))?;
-    let (resource, guard) = guard(entry.kind(), entry.name());
-    let access = call.access()?;
-    access.permit(resource, guard, Level::Write)?;
-    // Callers of the service are sent there, with their own permissions.
-    for service in entry.destinations() {
-        access.permit(Resource::Service, service, Level::Read)?;
-    }
-    call.api
-        .heavy(|| validate(call, &entry))
-        .await
-        .map_err(Failure::Refused)?;
+    permit_write(&call.access()?, &entry)?;
+    let check = || {
+        validate(&entry)?;
+        check_change(
+            call,
+            &call.api.cluster.registry(),
+            entry.kind(),
+            entry.name(),
+            Some(&entry),
+        )
+    };
+    call.api.heavy(check).await.map_err(Failure::Refused)?;
 
     for defaults in missing_defaults(call, &entry, cas)? {
         // Index 0 means "if absent", so an entry that was written meanwhile stays.
         set(call, &defaults, Some(Index(0))).await?;
     }
     set(call, &entry, cas).await
+}
+
+/// Checks that the caller may write an entry.
+pub(super) fn permit_write(access: &Access, entry: &ConfigEntry) -> Result<(), Denial> {
+    let (resource, guard) = guard(entry.kind(), entry.name());
+    access.permit(resource, guard, Level::Write)?;
+
+    // Callers of the service are sent there, with their own permissions.
+    for service in entry.destinations() {
+        access.permit(Resource::Service, service, Level::Read)?;
+    }
+    Ok(())
 }
 
 /// Returns the `service-defaults` to write before a rule that needs HTTP: those that instances imply,
@@ -122,25 +136,26 @@ fn missing_defaults(
 
 /// Writes an entry that has been checked. Returns whether the condition was met.
 async fn set(call: &Call<'_>, entry: &ConfigEntry, cas: Option<Index>) -> Result<bool, Failure> {
-    let body = String::from_utf8_lossy(&encode(entry, false))
-        .as_ref()
-        .into();
-    let outcome = call
-        .propose_recorded(Command::ConfigSet { body, cas })
-        .await?;
+    let outcome = call.propose_recorded(set_command(entry, cas)).await?;
     Ok(outcome == Outcome::ConditionMet(true))
 }
 
-fn validate(call: &Call<'_>, entry: &ConfigEntry) -> Result<(), String> {
+pub(super) fn set_command(entry: &ConfigEntry, cas: Option<Index>) -> Command {
+    let body = String::from_utf8_lossy(&encode(entry, false))
+        .as_ref()
+        .into();
+    Command::ConfigSet { body, cas }
+}
+
+/// Checks an entry by itself.
+pub(super) fn validate(entry: &ConfigEntry) -> Result<(), String> {
     pattern_budget::check_entry(entry)?;
     entry
         .validate()
         .map_err(|error| EntryError::from(error).to_string())?;
     callboard_node::connect::envoy::MeshTls::validate(entry)?;
     check_entry(entry)?;
-    callboard::rate_limit::validate(entry)?;
-    check_external(&call.api.cluster.registry(), entry).map_err(|error| error.to_string())?;
-    check_chains(call, entry.kind(), entry.name(), Some(entry))
+    callboard::rate_limit::validate(entry)
 }
 
 /// Deletes an entry that the caller may write. Returns whether the condition was met.
@@ -151,7 +166,7 @@ pub(super) async fn remove(
     cas: Option<Index>,
 ) -> Result<bool, Failure> {
     call.api
-        .heavy(|| check_chains(call, kind, name, None))
+        .heavy(|| check_change(call, &call.api.cluster.registry(), kind, name, None))
         .await
         .map_err(Failure::Refused)?;
     Ok(call
@@ -164,13 +179,18 @@ pub(super) async fn remove(
         == Outcome::ConditionMet(true))
 }
 
-fn check_chains(
+/// Checks a write or a deletion against the other entries, as far as the registry does not.
+pub(super) fn check_change(
     call: &Call<'_>,
+    registry: &Registry,
     kind: EntryKind,
     name: &str,
     entry: Option<&ConfigEntry>,
 ) -> Result<(), String> {
-    let registry = &call.api.cluster.registry();
+    if let Some(entry) = entry {
+        check_external(registry, entry).map_err(|error| error.to_string())?;
+    }
+
     ChainChange {
         registry,
         kind,

@@ -6,6 +6,7 @@ pub(crate) mod agent;
 pub(crate) mod catalog;
 pub(crate) mod changes;
 pub(crate) mod config_entry;
+pub(crate) mod config_plan;
 pub(crate) mod connect;
 pub(crate) mod coordinate;
 pub(crate) mod decisions;

@@ -9,8 +9,8 @@ use http::{HeaderValue, Method};
 use serde_json::{Map, Value};
 
 use crate::handlers::{
-    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway,
-    health, history, kv, operator, problems, prometheus, query, release, resolve, session,
+    acl, agent, catalog, changes, config_entry, config_plan, connect, coordinate, decisions, event,
+    gateway, health, history, kv, operator, problems, prometheus, query, release, resolve, session,
     snapshot, status, traffic, txn, ui, xds,
 };
 use crate::response::reply;
@@ -43,6 +43,7 @@ static FAMILIES: &[&[Route]] = &[
     changes::rows::ROUTES,
     changes::topics::ROUTES,
     config_entry::ROUTES,
+    config_plan::ROUTES,
     connect::ca::ROUTES,
     connect::discovery_chain::ROUTES,
     connect::intentions::ROUTES,

@@ -2,5 +2,6 @@
 //! requests, and the bodies of responses that Consul does not have. No handler belongs here.
 
 pub mod bridge;
+pub mod config_plan;
 pub mod history;
 pub mod target;

@@ -3,6 +3,7 @@
 pub mod chain_change;
 pub mod client_rules;
 pub mod declared_protocol;
+pub mod entry_order;
 pub mod explain;
 pub mod gateway;
 pub mod grpc_rules;

@@ -209,6 +209,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/event/fire/e", "", Never),
     ("GET", "/v1/event/list", "", Index),
     ("GET", "/v1/resolve/web", "", Never),
+    ("POST", "/v1/config-plan", r#"[{"Kind": "mesh"}]"#, Never),
     (
         "PUT",
         "/v1/traffic",

@@ -1,14 +1,16 @@
-//! `config`: config entries.
+//! The subcommands of `config`, and those of them that concern one entry or one kind.
 
 use callboard_proto::api::loose;
 use clap::{Args, Subcommand};
-use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::{Api, ClientFlags, Target, decode};
+use super::apply::Apply;
+use super::export::Export;
+use super::requests::{self, entry_path};
+use crate::client::{ClientFlags, Target};
 use crate::definition_file;
-use crate::error::{CommandResult, Failure, Kind};
+use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
 use crate::history::{History, Listing, Purging, Span};
 use crate::output::{print_json, print_line};
@@ -27,6 +29,10 @@ enum ConfigCommand {
     Read(One),
     /// Create or update an entry from a file
     Write(Write),
+    /// Check a directory of entries, show what differs, and write it
+    Apply(Apply),
+    /// Save all entries as a directory for apply
+    Export(Export),
     /// List the names of the entries of a kind
     List(List),
     /// Delete an entry
@@ -147,6 +153,8 @@ pub(crate) async fn run(config: Config) -> CommandResult {
     match config.command {
         ConfigCommand::Read(one) => read(one).await,
         ConfigCommand::Write(write) => put(write).await,
+        ConfigCommand::Apply(apply) => apply.run().await,
+        ConfigCommand::Export(export) => export.run().await,
         ConfigCommand::List(list) => names(list).await,
         ConfigCommand::Delete(delete) => remove(delete).await,
         ConfigCommand::History(Versions {
@@ -169,11 +177,6 @@ pub(crate) async fn run(config: Config) -> CommandResult {
         }
         ConfigCommand::Purge { which, entry } => entry.history()?.purge(false, &which).await,
     }
-}
-
-/// The path of an entry.
-pub(crate) fn entry_path(kind: &str, name: &str) -> Target {
-    Target::of(&format!("/v1/config/{kind}/"), name)
 }
 
 async fn read(one: One) -> CommandResult {
@@ -213,24 +216,10 @@ async fn put(write: Write) -> CommandResult {
         return Err(Failure::usage("Cannot specify -modify-index without -cas"));
     }
     let (value, kind, name) = entry(&write.file)?;
-    let doing = format!("Error writing config entry {kind}/{name}");
-    let api = write.client.api()?;
-    let target = Target::new("/v1/config");
-    let target = if write.cas {
-        target.parameter("cas", write.modify_index)
-    } else {
-        target
-    };
-    written(&api, &doing, target, &value).await?;
+    let cas = write.cas.then_some(write.modify_index);
+    requests::write(&write.client.api()?, &kind, &name, &value, cas).await?;
     print_line(format!("Config entry written: {kind}/{name}"))?;
     Ok(0)
-}
-
-async fn written(api: &Api, doing: &str, target: Target, value: &Value) -> Result<(), Failure> {
-    match decode(doing, &api.put_json(doing, target, value).await?)? {
-        Value::Bool(true) => Ok(()),
-        _ => Err(Failure::new(Kind::Conflict, format!("{doing}: CAS failed"))),
-    }
 }
 
 async fn names(list: List) -> CommandResult {
@@ -267,21 +256,8 @@ async fn remove(delete: Delete) -> CommandResult {
         return Err(Failure::usage("Cannot specify -modify-index without -cas"));
     }
 
-    let doing = format!("Error deleting config entry {kind}/{name}");
-    let target = entry_path(&kind, &name);
-    let target = if delete.cas {
-        target.parameter("cas", delete.modify_index)
-    } else {
-        target
-    };
-    let answer = delete.client.api()?.delete(&doing, target).await?;
-
-    // A condition that fails is no error status: the body says `false`.
-    let refused =
-        delete.cas && answer.status == StatusCode::OK && answer.body.starts_with(b"false");
-    if refused {
-        return Err(Failure::new(Kind::Conflict, format!("{doing}: CAS failed")));
-    }
+    let cas = delete.cas.then_some(delete.modify_index);
+    requests::delete(&delete.client.api()?, &kind, &name, cas).await?;
     print_line(format!("Config entry deleted: {kind}/{name}"))?;
     Ok(0)
 }
