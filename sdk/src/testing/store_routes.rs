@@ -224,7 +224,7 @@ fn config(state: &mut State, call: &Call<'_>) -> Option<Reply> {
 
     Some(match *call.method {
         // A write has its kind and name in the body.
-        Method::PUT if rest.is_empty() => config_put(state, call.body),
+        Method::PUT if rest.is_empty() => config_put(state, call),
         Method::DELETE if !name.is_empty() => {
             state.delete_config(kind, name);
             Reply::json(&json!({}))
@@ -234,11 +234,21 @@ fn config(state: &mut State, call: &Call<'_>) -> Option<Reply> {
     })
 }
 
-fn config_put(state: &mut State, body: &[u8]) -> Reply {
-    let entry: Value = match serde_json::from_slice(body) {
+fn config_put(state: &mut State, call: &Call<'_>) -> Reply {
+    let Ok(cas) = number(call, "cas") else {
+        return Reply::text(400, "cas must be a number");
+    };
+    let entry: Value = match serde_json::from_slice(call.body) {
         Ok(entry) => entry,
         Err(error) => return Reply::text(400, format!("Request decoding failed: {error}")),
     };
+
+    let field = |name: &str| entry[name].as_str().unwrap_or_default().to_owned();
+    let stored = state.config.get(&(field("Kind"), field("Name")));
+    let index = stored.and_then(|stored| stored["ModifyIndex"].as_u64());
+    if cas.is_some_and(|cas| cas != index.unwrap_or(0)) {
+        return Reply::json(&false);
+    }
 
     if state.put_config(entry) {
         Reply::json(&true)

@@ -34,6 +34,8 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
             .expect("the request succeeds"),
         "the key did not exist"
     );
+    let written = kv.get_bytes(&key("a")).await.expect("the request succeeds");
+    assert_eq!(written.expect("the key exists").value, b"1");
     assert!(
         !kv.put(&key("a"), "2", &cas(0))
             .await
@@ -334,23 +336,34 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
     )
     .await
     .expect("the watch is open");
-    let put = async |timeout: &str| {
-        let entry = json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": timeout});
-        let answer = client
-            .raw()
-            .request(http::Method::PUT, "/v1/config", entry.to_string())
+    let entries = client.config_entries();
+    let entry = |timeout: &str| json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": timeout});
+    let read = async || {
+        entries
+            .get::<ConfigShown>("service-resolver", &name)
             .await
-            .expect("the request succeeds");
-        assert_eq!(
-            (answer.status.as_u16(), answer.body.trim_ascii()),
-            (200, &b"true"[..])
-        );
+            .expect("reading succeeds")
     };
-    put("5s").await;
+
+    assert!(read().await.is_none());
+    entries.put(&entry("5s")).await.expect("writing succeeds");
     let first = in_time("the config entry", rule.wait_for(|now| now.value.is_some()))
         .await
         .expect("the watch is open");
-    put("6s").await;
+
+    let index = read().await.expect("it was written").index;
+    assert!(
+        entries
+            .cas(&entry("6s"), index)
+            .await
+            .expect("writing succeeds")
+    );
+    assert!(
+        !entries
+            .cas(&entry("7s"), index)
+            .await
+            .expect("writing succeeds")
+    );
     let second = in_time(
         "the changed config entry",
         rule.wait_for(|now| now.index > first.index),
@@ -368,13 +381,11 @@ pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Serve
             .iter()
             .any(|entry| Some(entry) == second.value.as_deref())
     );
-    let path = format!("/v1/config/service-resolver/{name}");
-    let answer = client
-        .raw()
-        .request(http::Method::DELETE, &path, "")
+
+    entries
+        .delete("service-resolver", &name)
         .await
-        .expect("the request succeeds");
-    assert!(answer.status.is_success());
+        .expect("deleting succeeds");
     in_time("the deletion", rule.wait_for(|now| now.value.is_none()))
         .await
         .expect("the watch is open");
