@@ -50,6 +50,7 @@ pub mod http;
 pub mod length;
 pub mod manual;
 pub mod member;
+pub mod metrics;
 pub mod namespace;
 pub mod needs;
 pub mod network;

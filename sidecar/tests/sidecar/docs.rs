@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use crate::common::{Sidecar, check_page, get};
+use crate::common::{Instance, Sidecar, check_page, get};
 use callboard_sidecar::Config;
 use serde_json::Value;
 
@@ -95,7 +95,9 @@ fn the_configuration_reference_is_up_to_date() {
 
 #[tokio::test]
 async fn the_metrics_reference_is_up_to_date() {
-    let sidecar = Sidecar::of("web", Vec::new()).await;
+    let instance = Instance::named("web-1").await;
+    let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1").on_node("n1")]).await;
+    get(sidecar.port("web"), "x", "/").await;
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
     let mut page = String::from(
         "# Metrics\n\nThe admin port serves these metrics at `/metrics`, in Prometheus' text \
@@ -105,7 +107,7 @@ async fn the_metrics_reference_is_up_to_date() {
          `instance` and `node` have the same, but\nPrometheus renames those to `exported_…`. Where rules lead \
          to several services or datacenters, `target` tells them apart.\n\n\
          A gRPC call counts in `class` by its status: `OK` as 2xx, an error of the server as 5xx, \
-         and any other as 4xx.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
+         and any other as 4xx.\n\n| Name | Type | Labels | Meaning |\n| --- | --- | --- | --- |\n",
     );
     for line in metrics.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -114,7 +116,8 @@ async fn the_metrics_reference_is_up_to_date() {
                 .lines()
                 .find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")))
                 .unwrap();
-            writeln!(page, "| `{name}` | {kind} | {help} |").unwrap();
+            let labels = callboard_tests::metrics::labels(&metrics, name);
+            writeln!(page, "| `{name}` | {kind} | {labels} | {help} |").unwrap();
         }
     }
     check_page("metrics.md", &page);

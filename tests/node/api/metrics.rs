@@ -51,6 +51,25 @@ fn every_metric_is_documented() {
     assert_eq!(found, listed);
 }
 
+#[test]
+fn the_labels_of_every_metric_are_documented() {
+    let page = std::fs::read_to_string(workspace().join("control/docs/metrics.md")).unwrap();
+    let node = Node::dev();
+    let _ = node.dns().addresses("consul.service.consul");
+
+    for row in page
+        .lines()
+        .filter(|line| line.starts_with("| `callboard_"))
+    {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        // The leader counts problems and releases a moment after its start.
+        wait::until_true(row, START_LIMIT, || {
+            let metrics = node.http.get("/metrics").ok().text();
+            callboard_tests::metrics::labels(&metrics, cells[1].trim_matches('`')) == cells[3]
+        });
+    }
+}
+
 /// Longer than two intervals of ten seconds.
 const SENT_LIMIT: Duration = Duration::from_secs(40);
 
