@@ -56,7 +56,7 @@ fn init_adds_removes_and_replaces_servers() {
     site.check(OWN, released, "");
     site.check(OWN, "callboard init -prometheus", "");
     site.follow(servers);
-    site.check(OWN, VOTERS, "h1 h3 h5");
+    site.until_shown(OWN, VOTERS, "h1 h3 h5");
     site.check(
         OWN,
         "ls | grep -c cluster || true; echo $CALLBOARD_HTTP_ADDR",
@@ -65,25 +65,25 @@ fn init_adds_removes_and_replaces_servers() {
     let scraped = "grep -o '10.0.0.[0-9]' prometheus/prometheus.yml | sort -u | xargs";
     site.check(OWN, scraped, "10.0.0.1 10.0.0.3 10.0.0.5");
     let lookup = "dig @127.0.0.1 -p 8600 +short h1.node.consul";
-    site.check("h5", lookup, "10.0.0.1");
+    site.until_shown("h5", lookup, "10.0.0.1");
 
     // A lost server is replaced by one with its name and address.
     let lose = "systemctl kill --signal=KILL callboard; systemctl stop callboard";
     site.check("h3", &format!("{lose}; rm -r /var/lib/callboard"), "");
-    site.check(OWN, "callboard members", "h3 … failed …");
-    site.check(OWN, VOTERS, "h1 h3 h5");
+    site.until_shown(OWN, "callboard members", "h3 … failed …");
+    site.until_shown(OWN, VOTERS, "h1 h3 h5");
     site.refused(OWN, "callboard init -remove -yes -host h1", "no majority");
     site.refused(OWN, "callboard init -remove -host h3", "-yes");
     let replace = "callboard init -remove -yes -host h3; callboard init -server h3=10.0.0.3";
     site.check(OWN, replace, "");
     install(&mut site, "h3");
-    site.check(OWN, VOTERS, "h1 h3 h5");
+    site.until_shown(OWN, VOTERS, "h1 h3 h5");
 
     let named = "callboard init -renew -additional-dnsname lb.example";
     site.check(OWN, named, "Renewed h5 …");
     // A node refuses a renewal that loses a name.
     site.check(OWN, "callboard init -renew", "Renewed h5 …");
-    site.check(OWN, "callboard members -tls-server-name lb.example", "h5 …");
+    site.until_shown(OWN, "callboard members -tls-server-name lb.example", "h5 …");
 }
 
 /// Three running servers, and a shell in their directory.
@@ -128,5 +128,5 @@ fn a_command_arrives_as_it_was_typed(site: &mut Site) {
 
     site.check("h2", "sh h2/services.sh", "Started job");
     let result = "curl -sS file:///var/lib/callboard-app-job/result";
-    site.check("h2", result, r#"403 $HOME "5%""#);
+    site.until_shown("h2", result, r#"403 $HOME "5%""#);
 }

@@ -63,7 +63,7 @@ fn requests_and_connections_follow_the_addresses_of_a_name() {
 
     // Nor does a silent DNS, unless the name was never resolved.
     site.check(OWN, &format!("kill -STOP $node; sleep 2; {both}"), "3 3");
-    site.check(
+    site.until_shown(
         OWN,
         "curl -sS 127.0.0.1:9103",
         "…resolving its name: no response from the DNS within 2s…",

@@ -1,15 +1,15 @@
 //! Tests of what a new user does: install the crates or packages, and follow the manual.
 //!
-//! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install
+//! `quickstart` builds a project with the SDK. `packages` and `fresh_system` install
 //! what `cargo debian` builds. `pages` tries the blocks of every page with `shell`. The tutorials
 //! that need more have `first_steps`, `migration`, `kubernetes` and `secure_cluster`, which runs on
-//! a `site` of `hosts`, as `plain_cluster`, `compose`, `shop`, `change_hosts`, `host_names`,
-//! `applications`, `units` and the planned changes of `week` do.
+//! a `site` of `hosts`, as `plain_cluster`, `shop`, `change_hosts`, `host_names`,
+//! `applications`, `units` and the planned changes of `week` do. `docker` runs the images and their
+//! pages with a real engine.
 
 mod applications;
 mod change_hosts;
-mod compose;
-mod container;
+mod docker;
 mod first_steps;
 mod fresh_system;
 mod host_names;

@@ -51,7 +51,7 @@ fn the_packages_start_both_programs_and_keep_the_configuration_of_init() {
     let start = "put out/*.deb; systemd-analyze verify callboard.service callboard-sidecar.service
         systemctl enable --now callboard callboard-sidecar; systemctl reload callboard callboard-sidecar";
     site.check(OWN, start, "");
-    site.check(OWN, "curl -fsS 127.0.0.1:9102/ready", "ready");
+    site.until_shown(OWN, "curl -fsS 127.0.0.1:9102/ready", "ready");
     let purge =
         "dpkg --purge callboard callboard-sidecar; find /etc /var -name '*callboard*' | wc -l";
     site.check(OWN, purge, "0");
@@ -62,7 +62,7 @@ fn the_packages_start_both_programs_and_keep_the_configuration_of_init() {
     let upgrade = "put out/*.deb; put out/callboard_*.deb
         cmp cluster/s1/callboard.hcl /etc/callboard/control/callboard.hcl; systemctl restart callboard";
     site.check(OWN, upgrade, "");
-    site.check(OWN, "callboard kv get a", "kept");
+    site.until_shown(OWN, "callboard kv get a", "kept");
 }
 
 #[test]

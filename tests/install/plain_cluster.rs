@@ -24,5 +24,5 @@ fn a_plain_cluster_forms_and_outlasts_the_restart_of_a_server() {
     site.follow(&read(PAGE).expect("the page exists"));
 
     site.check("h4", "callboard kv put after restart", "Success!…");
-    site.check("h1", "callboard kv get -stale after", "restart");
+    site.until_shown("h1", "callboard kv get -stale after", "restart");
 }

@@ -85,7 +85,7 @@ fn hosts_have_only_the_rights_that_they_need(site: &mut Site) {
         );
     }
     site.check(OWN, "callboard intention delete -yes web users", "");
-    site.check(
+    site.until_shown(
         "web1",
         "curl -si http://127.0.0.1:9101/hello.txt",
         "HTTP/1.1 403 …",
@@ -112,21 +112,21 @@ fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
         "sh web2/install.sh; systemctl enable --now callboard callboard-sidecar",
         "",
     );
-    site.check(OWN, "curl -s http://10.1.0.11:9102/ready", "ready");
-    site.check("web2", "curl -s http://127.0.0.1:9101/name", "dc2");
-    site.check(
+    site.until_shown(OWN, "curl -s http://10.1.0.11:9102/ready", "ready");
+    site.until_shown("web2", "curl -s http://127.0.0.1:9101/name", "dc2");
+    site.until_shown(
         "web2",
         "dig @127.0.0.1 -p 8600 +short users.service.dc1.consul",
         "10.0.0.12",
     );
     let targets = "curl -s --cacert prometheus/callboard-ca.pem --oauth2-bearer $(cat prometheus/callboard.token) \
         https://10.1.0.1:8501/v1/prometheus/agents";
-    site.check(
+    site.until_shown(
         OWN,
         targets,
         r#"[{"targets":["10.1.0.11:8501"],"labels":{"node":"web2"}}]"#,
     );
-    site.check(OWN, "callboard doctor", "");
+    site.until_shown(OWN, "callboard doctor", "");
 }
 
 fn a_later_server_of_the_secondary_knows_the_primary(site: &mut Site) {

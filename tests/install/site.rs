@@ -9,7 +9,7 @@ use callboard_tests::process::succeed;
 
 use crate::hosts::{Host, LIMIT, Switch};
 use crate::pages::page::Page;
-use crate::pages::run::{is_read, shows};
+use crate::pages::run::shows;
 
 /// The reader's own computer.
 pub(crate) const OWN: &str = "own";
@@ -53,13 +53,25 @@ impl Site {
         self.hosts.get_mut(name).expect("the host exists")
     }
 
+    /// Runs commands once.
     #[track_caller]
     pub(crate) fn check(&mut self, name: &str, commands: &str, expected: &str) {
+        self.check_within(Duration::ZERO, name, commands, expected);
+    }
+
+    /// Repeats commands that only read, until they print the expected lines.
+    #[track_caller]
+    pub(crate) fn until_shown(&mut self, name: &str, commands: &str, expected: &str) {
+        self.check_within(LIMIT, name, commands, expected);
+    }
+
+    #[track_caller]
+    fn check_within(&mut self, limit: Duration, name: &str, commands: &str, expected: &str) {
         let start = Instant::now();
         loop {
             match self.host(name).run(commands) {
                 Ok(printed) if shows(&printed, expected) => return,
-                _ if is_read(commands) && start.elapsed() < LIMIT => {
+                _ if start.elapsed() < limit => {
                     std::thread::sleep(Duration::from_millis(300));
                 }
                 Ok(printed) | Err(printed) => {
@@ -88,7 +100,12 @@ impl Site {
 
     pub(crate) fn follow(&mut self, page: &str) {
         for step in steps(page) {
-            self.check(&step.host, &step.commands, &step.expected);
+            let limit = if step.is_repeated {
+                LIMIT
+            } else {
+                Duration::ZERO
+            };
+            self.check_within(limit, &step.host, &step.commands, &step.expected);
         }
     }
 }
@@ -98,21 +115,20 @@ pub(crate) struct Step {
     pub(crate) host: String,
     pub(crate) commands: String,
     expected: String,
+    is_repeated: bool,
 }
 
 /// A block for several hosts is written for the first of them. It runs on each after `# On`, and on
 /// the reader's computer for each after `# For`.
 pub(crate) fn steps(page: &str) -> Vec<Step> {
-    let blocks = Page::parse("", page).blocks;
+    let page = Page::parse("", page);
     let mut steps = Vec::new();
-    for (at, block) in blocks.iter().enumerate() {
+    for (at, block) in page.blocks.iter().enumerate() {
         if block.language != "sh" || block.mark.as_ref().is_some_and(|(key, _)| key == "not run") {
             continue;
         }
-        let output = blocks
-            .get(at + 1)
-            .filter(|next| next.is_adjacent && next.language == "text");
-        let expected = output.map_or("", |output| &output.text);
+        let expected = page.shown_after(at);
+        let is_repeated = block.is_repeated();
 
         let block = block.text.as_str();
         let is_remote = block.starts_with("# On ");
@@ -129,6 +145,7 @@ pub(crate) fn steps(page: &str) -> Vec<Step> {
                 host: if is_remote { name } else { OWN }.to_owned(),
                 commands: commands.replace(names[0], name),
                 expected: expected.to_owned(),
+                is_repeated,
             });
         }
     }

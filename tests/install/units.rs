@@ -56,7 +56,7 @@ fn a_start_outlasts_a_late_address_a_migration_and_an_absent_registry() {
     // This takes longer than `TimeoutStartSec`, and more starts than systemd allows by default.
     site.until(OWN, "[ $(shown callboard NRestarts) -gt 6 ]");
     site.check(OWN, "touch /run/migrated", "");
-    site.check(OWN, "curl -sS 127.0.0.1", "done");
+    site.until_shown(OWN, "curl -sS 127.0.0.1", "done");
     site.check(OWN, "shown web SubState", "start");
 
     site.check(OWN, ADDRESS, "");
@@ -69,7 +69,7 @@ fn a_stop_drains_after_a_replacement() {
     let mut site = install();
     let start = "touch /run/migrated; systemctl start callboard web callboard-sidecar";
     site.check(OWN, &format!("{ADDRESS}; {WEB}\n{start}"), "");
-    site.check(OWN, "curl -sS 127.0.0.1:9101", "done");
+    site.until_shown(OWN, "curl -sS 127.0.0.1:9101", "done");
 
     let failing = "mv /etc/callboard/sidecar.toml .; kill -USR2 $(shown callboard-sidecar MainPID)";
     site.check(OWN, failing, "");
@@ -92,7 +92,7 @@ fn a_stop_drains_after_a_replacement() {
     site.check(OWN, "systemctl stop --no-block callboard-sidecar", "");
     site.until(OWN, "! ss -ltn | grep :9101");
     site.check(OWN, "touch /run/respond", "");
-    site.check(OWN, "grep . response", "done");
+    site.until_shown(OWN, "grep . response", "done");
 }
 
 #[test]

@@ -28,8 +28,6 @@ pub const ETCD: Tool = Tool::new("etcd", Source::Conda("3.4.16"));
 pub const COREDNS: Tool = Tool::new("coredns", Source::Conda("1.8.4"));
 /// Nomad, in the last version of conda-forge whose licence is the MPL 2.0.
 pub const NOMAD: Tool = Tool::new("nomad", Source::Conda("1.6.3"));
-/// Docker Compose, which reads its files without a Docker engine.
-pub const COMPOSE: Tool = Tool::new("docker-compose", Source::Conda("5.5.1"));
 /// A library that gives one process a wrong clock.
 pub const FAKETIME: Tool = Tool::new("libfaketime", Source::Conda("0.9.8"));
 /// Traefik.

@@ -56,7 +56,7 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
 
     site.check(OWN, "callboard services maintenance web-h1", "");
     site.follow(change);
-    site.check(OWN, "callboard services list", "web … 1 0 0 1");
+    site.until_shown(OWN, "callboard services list", "web … 1 0 0 1");
     site.check(OWN, "callboard services maintenance web-h1 -disable", "");
     site.check(OWN, &call, "welcome");
 
@@ -81,7 +81,7 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
         "systemctl show callboard-app-web | grep -x NRestarts=1",
     );
     site.until("h2", "systemctl is-active callboard-app-web");
-    site.check(OWN, "callboard services list", "web passing 2 0 0 0");
+    site.until_shown(OWN, "callboard services list", "web passing 2 0 0 0");
 }
 
 /// Gives the hosts what the page requires. `h1` has a firewall and a program of its own.
@@ -109,7 +109,7 @@ fn prepare(site: &mut Site) {
         "nft add table inet theirs; python3 -m http.server 61616 &>log &",
         "",
     );
-    site.check(OWN, "curl -fsS 10.0.0.1:61616", "");
+    site.until_shown(OWN, "curl -fsS 10.0.0.1:61616", "");
 }
 
 fn only_the_mesh_reaches_the_application(site: &mut Site) {
@@ -118,15 +118,15 @@ fn only_the_mesh_reaches_the_application(site: &mut Site) {
     let port = listening.trim().strip_prefix("0.0.0.0:").unwrap();
     let bypass = format!("curl -sS 10.0.0.1:{port}");
     site.refused(OWN, &bypass, "Failed to connect");
-    site.check(OWN, "curl -fsS 10.0.0.1:61616", "");
-    site.check(OWN, "callboard status", "dc1: healthy …");
+    site.until_shown(OWN, "curl -fsS 10.0.0.1:61616", "");
+    site.until_shown(OWN, "callboard status", "dc1: healthy …");
 
     let undo =
         "systemctl disable --now callboard-ports; sh h1/services.sh; nft list tables | xargs";
     site.check("h1", undo, "Kept web\ntable inet theirs");
-    site.check(OWN, &bypass, "hello");
+    site.until_shown(OWN, &bypass, "hello");
     let problem = "warning web-h1 on h1 its own port accepts callers without a certificate…";
-    site.check(OWN, "callboard status -o wide || true", problem);
+    site.until_shown(OWN, "callboard status -o wide || true", problem);
 
     let as_stranger = "curl -fsS 127.0.0.1:8500/v1/health/conditions";
     site.check("h2", as_stranger, "[]");
@@ -140,10 +140,14 @@ fn init_names_the_mistakes_in_a_service() {
     let mut site = cluster();
     let add = |flags: &str| format!("callboard init -host h1 -service {flags} -- sleep 600");
     site.check(OWN, &add("users -public 8080"), "");
+    site.check(
+        OWN,
+        &add("shop -public 8080"),
+        "warning: users has the port 8080 on h1 too…",
+    );
     site.check(OWN, "printf 'A=1\\nB\\n' >bad.env", "");
 
     for (flags, reason) in [
-        ("web -upstream users=8080", "users has the port 8080 on h1"),
         ("web -sidecar drian=5s", "--drian"),
         ("web -sidecar drain=soon", "soon"),
         ("web -upstream users,polcy=random", "polcy"),

@@ -9,4 +9,5 @@ mod names;
 pub(crate) mod page;
 mod pasted;
 mod plan;
+mod reads;
 pub(crate) mod run;

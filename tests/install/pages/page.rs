@@ -5,6 +5,8 @@ use std::fs;
 use callboard_tests::binaries::workspace;
 use callboard_tests::sources::sources;
 
+use super::reads::only_reads;
+
 /// A fenced block.
 #[derive(Debug)]
 pub(crate) struct Block {
@@ -16,6 +18,18 @@ pub(crate) struct Block {
     pub(crate) mark: Option<(String, String)>,
     /// Whether only blank lines separate it from the previous block.
     pub(crate) is_adjacent: bool,
+    /// Whether the paragraph before it tells the reader to wait.
+    is_awaited: bool,
+}
+
+/// The words with which a page tells its reader to wait.
+const WAITS: [&str; 3] = ["after a moment", "after a few seconds", "wait until"];
+
+impl Block {
+    /// Whether a test repeats it until it prints what the page shows. A write runs once in any case.
+    pub(crate) fn is_repeated(&self) -> bool {
+        self.is_awaited && only_reads(&self.text)
+    }
 }
 
 #[derive(Debug)]
@@ -38,6 +52,13 @@ impl Page {
             .collect()
     }
 
+    /// The output that the page shows for the block at a position.
+    pub(crate) fn shown_after(&self, position: usize) -> &str {
+        let next = self.blocks.get(position + 1);
+        let output = next.filter(|next| next.is_adjacent && next.language == "text");
+        output.map_or("", |output| &output.text)
+    }
+
     pub(crate) fn parse(path: &str, text: &str) -> Page {
         let mut page = Page {
             path: path.to_owned(),
@@ -46,6 +67,7 @@ impl Page {
         };
         let mut lines = text.lines().zip(1..);
         let mut previous = "";
+        let mut before = String::new();
         while let Some((current, line)) = lines.next() {
             if let Some((indent, language)) = current
                 .split_once("```")
@@ -69,9 +91,11 @@ impl Page {
                     text,
                     mark,
                     is_adjacent,
+                    is_awaited: tells_to_wait(&std::mem::take(&mut before)),
                 });
             } else {
                 page.prose.extend([current, " "]);
+                before.extend([current, "\n"]);
             }
             if !current.trim().is_empty() {
                 previous = current.trim();
@@ -81,7 +105,37 @@ impl Page {
     }
 }
 
+fn tells_to_wait(prose: &str) -> bool {
+    let paragraph = prose.trim_end().rsplit("\n\n").next().unwrap_or_default();
+    let words = paragraph.replace('\n', " ").to_lowercase();
+    WAITS.iter().any(|wait| words.contains(wait))
+}
+
 /// The text of a file in the workspace.
 pub(crate) fn read(path: &str) -> Result<String, String> {
     fs::read_to_string(workspace().join(path)).map_err(|error| format!("{path}: {error}"))
+}
+
+#[test]
+fn a_block_is_repeated_only_if_it_reads_and_its_reader_waits() {
+    for (prose, commands, is_repeated) in [
+        ("After a\nmoment:", "curl -sS host", true),
+        ("Wait until it is up.", "# On h1\ncallboard status", true),
+        ("Call it:", "curl -sS host", false),
+        ("After a moment, it is up.\n\nCall it:", "curl host", false),
+        ("After a moment:", "curl -sS -d book host", false),
+        ("After a moment:", "curl host\ncurl -XPUT host", false),
+        (
+            "After a moment:",
+            "callboard operator datacenter promote",
+            false,
+        ),
+    ] {
+        let page = Page::parse("page", &format!("{prose}\n\n```sh\n{commands}\n```"));
+        assert_eq!(
+            page.blocks[0].is_repeated(),
+            is_repeated,
+            "{prose} {commands}"
+        );
+    }
 }

@@ -45,8 +45,10 @@ pages! {
     control_node_tls: "control/docs/node-tls.md",
     control_nomad: "control/docs/nomad.md",
     control_outage: "control/docs/outage.md",
+    control_read_access: "control/docs/read-access.md",
     control_register: "control/docs/register.md",
     control_release: "control/docs/release.md",
+    control_rules_in_git: "control/docs/rules-in-git.md",
     control_security: "control/docs/security.md",
     control_services: "control/docs/services.md",
     control_tokens: "control/docs/tokens.md",
@@ -66,6 +68,7 @@ pages! {
     sidecar_edge: "sidecar/docs/edge.md",
     sidecar_failover: "sidecar/docs/failover.md",
     sidecar_inbound: "sidecar/docs/inbound.md",
+    sidecar_laptop: "sidecar/docs/laptop.md",
     sidecar_limit_requests: "sidecar/docs/limit-requests.md",
     sidecar_logs: "sidecar/docs/logs.md",
     sidecar_outside: "sidecar/docs/outside.md",
@@ -79,7 +82,9 @@ pages! {
 }
 
 fn works_when_pasted(path: &str) {
-    for program in ["curl", "dig", "dnsmasq", "jq", "nginx", "python3"] {
+    for program in [
+        "curl", "dig", "dnsmasq", "foreman", "jq", "nginx", "python3",
+    ] {
         needs::program(program);
     }
     assert!(tools::NOMAD.program().is_file());

@@ -42,6 +42,8 @@ const TUTORIALS: &[(&str, &str)] = &[
         "sidecar/docs/exec.md",
         "tests/install/applications/database.rs",
     ),
+    ("control/docs/compose.md", "tests/install/docker/compose.rs"),
+    ("sidecar/docs/docker.md", "tests/install/docker/labels.rs"),
     ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),
     (
         "sidecar/docs/first-steps.md",
@@ -59,6 +61,7 @@ pub(super) struct Step {
     pub(super) script: String,
     /// The output that the page shows.
     pub(super) shown: String,
+    pub(super) is_repeated: bool,
 }
 
 pub(super) fn steps(page: &Page) -> Result<Vec<Step>, String> {
@@ -66,15 +69,11 @@ pub(super) fn steps(page: &Page) -> Result<Vec<Step>, String> {
     for (at, block) in page.blocks.iter().enumerate() {
         let script = script(page, block)
             .map_err(|error| format!("{}:{}: {error}", page.path, block.line))?;
-        let output = page
-            .blocks
-            .get(at + 1)
-            .filter(|next| next.is_adjacent && next.language == "text");
-        let shown = output.map(|output| output.text.clone()).unwrap_or_default();
         steps.extend(script.map(|script| Step {
             line: block.line,
             script,
-            shown,
+            shown: page.shown_after(at).to_owned(),
+            is_repeated: block.is_repeated(),
         }));
     }
     Ok(steps)
@@ -87,11 +86,13 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
             "{command} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK"
         )))
     };
+    let tutorial = TUTORIALS.iter().find(|(path, _)| *path == page.path);
     if let Some((key, value)) = &block.mark {
         return match key.as_str() {
             "not run" => Ok(None),
             "run by" => is_read_by(page, value).map(|()| None),
             "excerpt of" => is_excerpt(text, value).map(|()| None),
+            "file" if tutorial.is_some() => Ok(None),
             "file" => input_of(&format!("cat > '{value}'")),
             _ => Err(format!("unknown mark `{key}`")),
         };
@@ -101,7 +102,7 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
             .any(|line| starts.iter().any(|start| line.starts_with(start)))
     };
     match block.language.as_str() {
-        "sh" => match TUTORIALS.iter().find(|(path, _)| *path == page.path) {
+        "sh" => match tutorial {
             Some((_, test)) => is_read_by(page, test).map(|()| None),
             None if has_line(&["$ "])
                 || text

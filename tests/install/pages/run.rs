@@ -18,29 +18,6 @@ use crate::shell::Session;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// The beginnings of the blocks that only read.
-const READS: [&str; 13] = [
-    "curl ",
-    "dig ",
-    "grep ",
-    "promtool ",
-    "callboard doctor",
-    "callboard kv get ",
-    "callboard members",
-    "callboard operator ",
-    "callboard resolve ",
-    "callboard services history ",
-    "callboard services list",
-    "callboard services get ",
-    "callboard status",
-];
-
-/// Whether a block is repeated until it prints what its page shows. A reader takes a moment between
-/// two blocks, in which a change reaches the other programs. A test waits for that state instead.
-pub(crate) fn is_read(commands: &str) -> bool {
-    READS.iter().any(|read| commands.starts_with(read))
-}
-
 /// Whether the shown lines are among the printed ones, in order. `…` stands for any text, and
 /// spacing does not count.
 pub(crate) fn shows(printed: &str, shown: &str) -> bool {
@@ -117,7 +94,7 @@ impl Terminal {
                 }
             });
 
-            let may_repeat = is_read(&step.script) && start.elapsed() < LIMIT;
+            let may_repeat = step.is_repeated && start.elapsed() < LIMIT;
             if result.is_ok() || !may_repeat {
                 return result;
             }
@@ -135,9 +112,9 @@ impl Terminal {
             output.display()
         );
 
-        // A read gets a subshell, so that the terminal outlives its failure. The status is not
+        // A repeated block gets a subshell, so that the terminal outlives its failure. The status is not
         // taken with `||`, which would turn off `-e` inside.
-        let typed = if is_read(&step.script) {
+        let typed = if step.is_repeated {
             format!("set +e; (set -e; {block}); echo $?; set -e")
         } else {
             format!("{block}; echo $?")
@@ -175,11 +152,15 @@ pub(super) fn run(page: &Page) -> Result<(), String> {
     // The first node that a page starts is its own. One with another port comes beside that.
     let has_own_node = steps
         .iter()
-        .any(|step| step.script.starts_with("start_node ") && !step.script.contains("-http-port"));
+        .filter(|step| !step.script.contains("-http-port"))
+        .any(|step| {
+            step.script.starts_with("start_node ") || step.script.starts_with("foreman start ")
+        });
     let default_node = (!has_own_node).then(|| Step {
         line: 0,
         script: "start_node callboard agent -dev -node n1".to_owned(),
         shown: String::new(),
+        is_repeated: false,
     });
 
     let mut terminal = Terminal::open(page);

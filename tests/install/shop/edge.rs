@@ -38,7 +38,7 @@ fn a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release()
     site.check("h2", verify, "0");
     site.check(OWN, "callboard intention delete -yes edge web", "");
     let denied = "the request has failed: denied";
-    site.check(OWN, &format!("curl -sS {URL}"), denied);
+    site.until_shown(OWN, &format!("curl -sS {URL}"), denied);
 
     let removal = "callboard init -remove -yes -edge -host h2; scp -r cluster/h2 h2:";
     site.check(OWN, removal, "Removed edge from h2");
@@ -58,7 +58,7 @@ fn give_hosts_an_edge(shop: &mut Shop) {
     shop.site.follow(steps);
     for customer in CUSTOMERS {
         let totals = format!("curl -sS {customer}");
-        shop.site.check(OWN, &totals, "1 placed, 1 paid");
+        shop.site.until_shown(OWN, &totals, "1 placed, 1 paid");
     }
     shop.site.follow(order);
     shop.other_orders += 1;
@@ -87,7 +87,7 @@ fn renew_the_certificate(shop: &mut Shop) {
     shop.site.check(OWN, public_key, "");
     for customer in CUSTOMERS {
         let pinned = format!("curl -sS --pinnedpubkey shop.pub {customer}");
-        shop.site.check(OWN, &pinned, "… placed, … paid");
+        shop.site.until_shown(OWN, &pinned, "… placed, … paid");
     }
 }
 
@@ -124,7 +124,7 @@ fn a_bad_release_aborts_itself(shop: &mut Shop) {
     }
     let start = "callboard release start web -version 2 -steps 50 -step-time 5s -step-calls 20";
     site.refused(OWN, start, "web version 2 is aborted");
-    site.check(OWN, "grep -m 1 'is not a function' visits", "result.txt…");
+    site.until_shown(OWN, "grep -m 1 'is not a function' visits", "result.txt…");
     site.check(OWN, "callboard top -once -caller edge", "web …% …");
 
     // The edges learn of the abort a moment after the command.

@@ -51,9 +51,9 @@ fn the_secure_shop_loses_no_order_in_a_restart_and_a_reboot() {
                   callboard-app || true";
     site.check("h1", verify, "0");
     site.check("h3", verify, "0");
-    site.check(OWN, "callboard doctor", "");
+    site.until_shown(OWN, "callboard doctor", "");
     site.check(OWN, "callboard intention delete -yes web api", "");
-    site.check(OWN, "curl -si http://10.0.0.1/", "HTTP/1.1 403 …");
+    site.until_shown(OWN, "curl -si http://10.0.0.1/", "HTTP/1.1 403 …");
 }
 
 /// The page states these numbers.
@@ -129,9 +129,9 @@ impl Shop {
         site.follow(services);
         let operator = if title == PLAIN { "h1" } else { OWN };
         let instances = "api passing 2 0 0 0\nredis passing 1 0 0 0\nstock passing 2 0 0 0";
-        site.check(operator, "callboard services list", instances);
-        site.check(OWN, "curl -sS http://10.0.0.1/", "0 placed, 0 paid");
-        site.check(
+        site.until_shown(operator, "callboard services list", instances);
+        site.until_shown(OWN, "curl -sS http://10.0.0.1/", "0 placed, 0 paid");
+        site.until_shown(
             OWN,
             "curl -sS -d hat http://10.0.0.1/",
             "…no such item: hat",
@@ -185,7 +185,8 @@ impl Shop {
         self.site.check(OWN, "touch stop; wait $(jobs -p)", "");
         let count = self.orders() + self.other_orders;
         let totals = format!("{count} placed, {count} paid");
-        self.site.check(OWN, &format!("curl -sS {url}"), &totals);
+        self.site
+            .until_shown(OWN, &format!("curl -sS {url}"), &totals);
         let charges = format!("{count} pay.example.com/charges");
         self.site.check("pay", "uniq -c charges", &charges);
     }

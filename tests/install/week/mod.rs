@@ -55,7 +55,7 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
     );
     for host in SERVERS.into_iter().chain(APPS) {
         week.site.check(host, &replace, "");
-        week.site.check(host, READY, "");
+        week.site.until_shown(host, READY, "");
     }
     week.expect_no_failure("the upgrade");
     week.change([REBOOT; 3]);
@@ -116,7 +116,7 @@ impl Week {
                 ),
                 "",
             );
-            site.check(host, READY, "");
+            site.until_shown(host, READY, "");
             site.check(
                 host,
                 &format!(
@@ -132,7 +132,7 @@ impl Week {
             "",
         );
         for port in ["app1:9102", "app1:9103", "app2:9102", "app2:9103"] {
-            site.check(
+            site.until_shown(
                 OWN,
                 &format!("curl -fsS 'http://{port}/ready?application'"),
                 "",
@@ -163,9 +163,9 @@ impl Week {
         );
         self.follow("sidecar/docs/mesh.md");
         self.site
-            .check(OWN, "curl -si http://app1:21001/", "HTTP/1.1 403 …");
+            .until_shown(OWN, "curl -si http://app1:21001/", "HTTP/1.1 403 …");
         self.site
-            .check(OWN, "curl -fsS http://app1:21001/metrics", "well");
+            .until_shown(OWN, "curl -fsS http://app1:21001/metrics", "well");
         self.restore();
         self.site.check(
             "app2",
@@ -174,7 +174,7 @@ impl Week {
         );
         self.expect_no_failure("restarting a gRPC server");
         self.restart_under_default_allow();
-        self.site.check(OWN, "callboard doctor", "");
+        self.site.until_shown(OWN, "callboard doctor", "");
         self.expect_no_alert();
         self.site.check(
             "app1",
@@ -236,7 +236,7 @@ impl Week {
                  callboard",
                 "",
             );
-            self.site.check(host, READY, "");
+            self.site.until_shown(host, READY, "");
         }
         let first_answer = "systemctl restart callboard
             while status=$(curl -s -o /dev/null \
@@ -265,7 +265,7 @@ impl Week {
         ] {
             let command = format!("promtool query instant http://127.0.0.1:9090 '{query}'");
             self.site
-                .check("prometheus", &command, &format!("{{}} => {value} @[…]"));
+                .until_shown("prometheus", &command, &format!("{{}} => {value} @[…]"));
         }
     }
 

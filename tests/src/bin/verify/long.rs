@@ -13,7 +13,7 @@ use crate::install::Package;
 use crate::nextest::{self, Build};
 use crate::step::{Outcome, Step, Stop, run};
 use crate::steps::{self, INSTALL};
-use crate::{features, fuzz, install, semver, systems};
+use crate::{docker, features, fuzz, install, semver, systems};
 
 /// All long steps, in order.
 pub(crate) const STEPS: &[Step] = &[
@@ -103,6 +103,11 @@ pub(crate) const STEPS: &[Step] = &[
         "kubernetes",
         "the images, the chart and the sidecar's fragments, with real pods; needs root",
         kubernetes,
+    ),
+    Step::new(
+        "docker",
+        "the images and their pages, with a real engine in a guest; needs root",
+        docker::check,
     ),
     Step::new(
         "random",
@@ -381,7 +386,7 @@ fn packages() -> Outcome {
     )?;
     run(&mut cargo(&["debian"]))?;
 
-    let of_other_steps = "test(/^(quickstart|kubernetes|migration|week)::/)";
+    let of_other_steps = "test(/^(quickstart|docker|kubernetes|migration|week)::/)";
     tests(&format!(
         "binary(=install) and test(::long_) and not {of_other_steps}"
     ))

@@ -10,6 +10,7 @@
 )]
 
 mod book;
+mod docker;
 mod features;
 mod fuzz;
 mod install;

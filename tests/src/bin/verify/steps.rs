@@ -77,6 +77,7 @@ const PACKAGES: &[Package] = &[
     ("redis-server", "redis-server"),
     ("prometheus", "prometheus"),
     ("dig", "bind9-dnsutils"),
+    ("foreman", "ruby-foreman"),
     ("nginx", "nginx-light"),
     ("node", "nodejs"),
     ("npm", "npm"),
@@ -97,7 +98,6 @@ const PACKAGES: &[Package] = &[
 const TOOLS: &[Tool] = &[
     tools::CONSUL,
     tools::NOMAD,
-    tools::COMPOSE,
     tools::FAKETIME,
     tools::TRAEFIK,
     tools::ENVOY,
