@@ -64,7 +64,8 @@ fn resolver(name: &str, subset: &str) -> Value {
 }
 
 fn splitter(name: &str, service: &str, subset: &str) -> Value {
-    json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100, "Service": service, "ServiceSubset": subset}]})
+    let split = json!({"Weight": 100, "Service": service, "ServiceSubset": subset});
+    json!({"Kind": "service-splitter", "Name": name, "Splits": [split]})
 }
 
 fn intentions(name: &str, action: &str) -> Value {
@@ -79,7 +80,12 @@ fn files_as_people_save_them_are_applied_once_and_exported_again() {
         "team a/Web.HCL",
         "\u{feff}# é\r\nkind = \"service-defaults\"\r\nname = \"Web\"\r\nprotocol = \"HTTP\"",
     );
-    rules.save("split.hcl", "Kind = \"service-splitter\"\nName = \"web\"\nSplits = [{ Weight = 33.33 }, { Weight = 66.67, Service = \"next\" },]\n");
+    rules.save(
+        "split.hcl",
+        r#"Kind = "service-splitter"
+        Name = "web"
+        Splits = [{ Weight = 33.33 }, { Weight = 66.67, Service = "next" },]"#,
+    );
     let of_powershell = format!("\u{feff}{}", defaults("next", "http"));
     rules.save(
         "next.json",
@@ -88,7 +94,12 @@ fn files_as_people_save_them_are_applied_once_and_exported_again() {
             .flat_map(u16::to_le_bytes)
             .collect::<Vec<u8>>(),
     );
-    rules.save("edge.hcl", "kind = \"ingress-gateway\"\nname = \"edge\"\nlisteners { port = 80, services { name = \"db\" } }");
+    rules.save(
+        "edge.hcl",
+        r#"kind = "ingress-gateway"
+        name = "edge"
+        listeners { port = 80, services { name = "db" } }"#,
+    );
     for other in ["README.md", "split.hcl~", ".git/x.json", "._split.hcl"] {
         rules.save(other, "{");
     }

@@ -31,7 +31,7 @@ fn long_scaling_and_a_new_version_lose_no_call() {
     engine.check(published, "welcome");
 
     // Docker stops nginx with SIGQUIT.
-    let order = "…draining…\n…application ended…exit status: 0\n…application deregistered…";
+    let order = "…draining…\n…application ended…exit status: 0…\n…application deregistered…";
     engine.check("docker compose stop site; docker compose logs site", order);
     engine.follow(stop);
 }

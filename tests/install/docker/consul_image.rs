@@ -11,7 +11,8 @@ const EARLIER: &str = "agent -server -bootstrap -node=callboard -bind=127.0.0.1 
 fn long_three_servers_keep_a_key_in_new_containers() {
     let engine = Engine::open();
     engine.save("compose.yaml", include_str!("three-servers.yaml"));
-    let voters = "curl -sS localhost:8500/v1/operator/autopilot/health | jq -c '[.Healthy, .FailureTolerance]'";
+    let voters = "curl -sS localhost:8500/v1/operator/autopilot/health |
+        jq -c '[.Healthy, .FailureTolerance]'";
 
     engine.check("docker compose up --wait", "");
     engine.until_shown(voters, "[true,1]");
@@ -19,7 +20,13 @@ fn long_three_servers_keep_a_key_in_new_containers() {
 
     // Each server gets a new name, and in one of the rounds the address of another.
     for order in ["one two three", "three one two"] {
-        engine.check(&format!("docker compose down; for name in {order}; do docker compose up --detach $name; done"), "");
+        engine.check(
+            &format!(
+                "docker compose down
+            for name in {order}; do docker compose up --detach $name; done"
+            ),
+            "",
+        );
         engine.until_shown(voters, "[true,1]");
         engine.check("curl -sS localhost:8500/v1/kv/a?raw", "kept");
         engine.until_shown("curl -sS localhost:8500/v1/catalog/nodes | jq length", "3");

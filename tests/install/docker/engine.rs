@@ -197,6 +197,7 @@ impl Drop for Engine {
         };
         let removal = format!(
             "set +e; {logs}
+            docker ps -aq --filter 'name=^shop-api$' | xargs -r docker rm --force
             docker compose --progress quiet down --volumes --remove-orphans --timeout 0
             rm -r {DIRECTORY}"
         );

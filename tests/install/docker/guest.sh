@@ -66,7 +66,8 @@ END
   ip link set lo up
   local network=user,model=virtio-net-pci,restrict=on,ipv6=off,net=10.0.0.0/24,host=10.0.0.254,dns=10.0.0.253
   local options='root=/dev/vda rw console=ttyS0 loglevel=4 net.ifnames=0 no_timer_check systemd.ssh_auto=no'
-  timeout 4h qemu-system-x86_64 -accel tcg -smp 2 -m 3G -nodefaults -display none -device virtio-rng-pci \
+  # With two emulated CPUs, the kernel has crashed at its boot.
+  timeout 4h qemu-system-x86_64 -accel tcg -smp 1 -m 3G -nodefaults -display none -device virtio-rng-pci \
     -kernel "$dir/kernel" -initrd "$dir/initrd" -append "$options" -nic "$network,hostfwd=tcp:127.0.0.1:22-10.0.0.1:22" \
     -drive "file=$dir/disk,format=raw,if=virtio,snapshot=on" -serial "file:$dir/console.log" </dev/null &
 

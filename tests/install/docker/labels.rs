@@ -92,7 +92,9 @@ fn long_published_ports_outlast_every_restart() {
         "docker compose exec registry callboard services history web | grep -c critical || true";
     let criticals = engine.check(history, "");
 
-    let meanwhile = "docker compose kill labels; docker rm --force callboard-trial-web-3; docker compose start labels";
+    let meanwhile = "docker compose kill labels
+        docker rm --force callboard-trial-web-3
+        docker compose start labels";
     engine.check(meanwhile, "");
     engine.until_shown(INSTANCES, "passing passing");
 
