@@ -74,6 +74,8 @@ impl Help {
         let code = code.replace("\\\n", " ");
         // This word selects the exit codes of Consul, and is no command.
         let code = code.replace("callboard consul ", "callboard ");
+        // The quoted command of `lock` has flags of its own.
+        let code = code.replace(" 'callboard ", "\ncallboard ");
         let calls = code.split(['\n', ';', '|', '&', '(', ')']);
         calls
             .filter_map(|call| {

@@ -21,7 +21,7 @@ use super::config_entry::{check_change, guard, permit_write, reading, set_comman
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode};
 use crate::route::schema::*;
-use crate::route::{Host, Mark, Route, post};
+use crate::route::{Mark, Route, post};
 
 /// How long the writes of one plan may be tried.
 const TRIAL_MAX: Duration = Duration::from_secs(45);
@@ -37,7 +37,6 @@ pub(crate) const ROUTES: &[Route] = &[post(
     "List the writes that lead to a set of config entries",
     |call| Box::pin(respond(call)),
 )
-.on(Host::Server)
 .at_primary()
 .with(&[PRUNE])
 .accepts(schema_of::<Vec<ConfigEntry>>())

@@ -264,7 +264,11 @@ mod tests {
             .collect();
         assert_eq!(
             staying,
-            ["/v1/acl/bootstrap", "/v1/acl/templated-policy/preview/"]
+            [
+                "/v1/acl/bootstrap",
+                "/v1/acl/templated-policy/preview/",
+                "/v1/config-plan"
+            ]
         );
     }
 
