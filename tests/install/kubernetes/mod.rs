@@ -81,7 +81,7 @@ fn long_skopeo_reads_the_images_in_both_formats() {
             let entry = |path: &str| {
                 shown
                     .lines()
-                    .find(|line| line.ends_with(path))
+                    .find(|line| line.ends_with(&format!(" {path}")))
                     .unwrap_or_default()
             };
             assert!(
