@@ -24,6 +24,8 @@ fn long_pods_call_a_virtual_machine_and_are_replaced_without_a_lost_call() {
     the_sidecar_logs_in_at_consul_too(&cluster);
 
     let released = git(&["show", &format!("{RELEASED}:control/docs/kubernetes.md")]);
+    // The cluster has only the images of this version.
+    let released = released.replace(":0.6.0", concat!(":", env!("CARGO_PKG_VERSION")));
     cluster.write("released.yaml", &manifest(&released, "Deployment"));
     cluster.loses_no_call(CALL, "users", "to the released fragment and back", || {
         for file in ["released.yaml", "web.yaml"] {

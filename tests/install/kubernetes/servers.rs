@@ -60,7 +60,11 @@ fn long_the_released_chart_is_upgraded_and_an_update_keeps_the_majority() {
         &chart,
     ]);
     cluster.run("tar -xf released.tar");
-    cluster.install("./released", "");
+    // The cluster has only the images of this version.
+    cluster.install(
+        "./released",
+        concat!("--set image.tag=", env!("CARGO_PKG_VERSION")),
+    );
     cluster.run("callboard kv put kept 1");
     let voters = cluster.run(VOTERS);
 
