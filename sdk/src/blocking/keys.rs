@@ -87,6 +87,14 @@ impl KvApi<'_> {
         self.client.run(|client| client.kv().get_as(key))
     }
 
+    /// Reads a key as it was written; none when it does not exist.
+    ///
+    /// # Errors
+    /// As [`crate::client::KvApi::get_bytes`].
+    pub fn get_bytes(self, key: &str) -> Result<Option<Versioned<Vec<u8>>>, Error> {
+        self.client.run(|client| client.kv().get_bytes(key))
+    }
+
     /// Writes a key as JSON.
     ///
     /// # Errors

@@ -87,6 +87,8 @@ fn use_everything(registry: &Registry, client: &dyn Fn() -> Client) {
 
     let mut key = client().kv().watch::<u32>("count").unwrap();
     client().kv().put_as("count", &1).unwrap();
+    let written = client().kv().get_bytes("count").unwrap().unwrap();
+    assert_eq!(written.value, b"1");
     assert_eq!(*key.ready(LIMIT).unwrap(), 1);
     let mut all = client().kv().watch_prefix::<u32>("co").unwrap();
     assert_eq!(*all.ready(LIMIT).unwrap().values["count"], 1);
