@@ -47,8 +47,13 @@ impl ApplicationPort {
         let reservation = match reserve_port(number) {
             Ok(reservation) => Some(reservation),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => None,
             Err(error) => {
-                tracing::debug!(%error, port = number, "could not reserve the port");
+                tracing::warn!(
+                    %error,
+                    port = number,
+                    "could not reserve the port; another sidecar may choose it too"
+                );
                 None
             }
         };
