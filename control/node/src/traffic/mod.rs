@@ -13,7 +13,7 @@
 //! | Calls that both sides report are counted once | `ledger` |
 //! | It is kept | `table` (the last one), `history` with its `series`, `timeline`, `samples`, `processes` |
 //! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
-//! | It is judged for operators | `symptom` finds an `episode`, `diagnosis` its cause; `explain`, `changes` and `problem` tell it |
+//! | It is judged for operators | `symptom` finds an `episode` by `thresholds`, `diagnosis` its cause; `explain`, `changes` and `problem` tell it |
 //! | It is judged for callers | `verdict`, `verdict_checks` |
 //! | A release asks | `neighborhood` |
 
@@ -48,6 +48,7 @@ mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
+pub mod thresholds;
 mod timeline;
 mod timeline_report;
 mod validate;

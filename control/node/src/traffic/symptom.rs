@@ -6,10 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::episode::{self, Episode, Moment, Sample, Threshold};
 use super::history::Pair;
 use super::series::{Series, Span, Usual};
-use super::tally::{SLOWER, Tally, USUAL_CALLS};
-
-/// Calls that usually take longer may be long polls, whose time says nothing.
-const QUICK_MS: f32 = 1000.0;
+use super::tally::{Tally, USUAL_CALLS};
+use super::thresholds::{QUICK_MS, SLOWER, SLOWER_MS, is_named_route};
 
 /// How calls suffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -221,7 +219,7 @@ fn timed(step: &Tally, is_slow: bool) -> Sample {
 }
 
 pub(super) fn is_slower(present: &Tally, usual: &Tally) -> bool {
-    is_slower_by(present, usual, SLOWER, 100.0)
+    is_slower_by(present, usual, SLOWER, SLOWER_MS)
 }
 
 fn is_slower_by(present: &Tally, usual: &Tally, factor: f32, added_ms: f32) -> bool {
@@ -328,8 +326,10 @@ impl Rule {
     }
 
     fn looks_at(&self, route: &str) -> bool {
-        let mut segments = route.split('/').skip(1);
-        segments.any(|segment| segment != "*" || self.scope == Scope::Route)
+        match self.scope {
+            Scope::Route => route.contains('/'),
+            _ => is_named_route(route),
+        }
     }
 
     fn apply<'a>(&self, series: &Series, now: Moment) -> Option<Finding<'a>> {

@@ -4,11 +4,10 @@ use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
 use callboard_proto::legacy_text::CallStatus;
 
 use super::counts::Counts;
+use super::thresholds::SLOWER;
 
 /// The good calls that tell what is usual.
 pub(super) const USUAL_CALLS: f32 = 20.0;
-/// The factor from which calls count as slower than usual.
-pub(super) const SLOWER: f32 = 5.0;
 
 /// Numbers of calls. They have fractions, because old calls fade.
 #[derive(Debug, Clone, Copy, Default)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use callboard_node::traffic::thresholds::{QUICK_MS, SLOWER, SLOWER_MS, is_named_route};
 use callboard_node::traffic::{Flow, FlowName, Outcomes, Relation};
 
 use super::baseline::Before;
@@ -20,11 +21,6 @@ const CERTAIN_CALLS: f64 = 5.0;
 const LASTING_STEPS: usize = 3;
 /// Rejections and slowness count from this share of a route's calls on.
 const NEARLY_ALL: f64 = 0.8;
-/// Calls are slow if they take this many times as long as before, and this much longer.
-const SLOWER: f64 = 5.0;
-const SLOWER_MS: f64 = 100.0;
-/// Calls that took longer before may be long polls, whose time says nothing.
-const QUICK_MS: f64 = 1000.0;
 /// The score by which good calls show that a harm has ended.
 const ENDED: f64 = 6.0;
 /// It has also ended after a time in which it would have hit this many calls, within these seconds.
@@ -86,11 +82,13 @@ impl Gauge {
         plan: &ReleasePlan,
     ) -> Option<Self> {
         let usual_ms = typical_ms(usual).map(|ms| ms.max(typical_ms(last).unwrap_or_default()));
-        let quick_ms = usual_ms.filter(|ms| usual.timed >= BASELINE_CALLS && *ms < QUICK_MS);
+        let quick_ms =
+            usual_ms.filter(|ms| usual.timed >= BASELINE_CALLS && *ms < f64::from(QUICK_MS));
+        let factor = plan.max_slowdown.max(f64::from(SLOWER));
         let mut gauge = Self {
             symptom,
             before: Share::default(),
-            slow_ms: quick_ms.map(|ms| (ms * plan.max_slowdown.max(SLOWER)).max(ms + SLOWER_MS)),
+            slow_ms: quick_ms.map(|ms| (ms * factor).max(ms + f64::from(SLOWER_MS))),
             tolerance: plan.max_errors / 100.0,
         };
 
@@ -101,9 +99,7 @@ impl Gauge {
             usual
         };
 
-        // Scanners and rare routes end up in routes that have no name.
-        let mut segments = name.route.iter().flat_map(|route| route.split('/').skip(1));
-        let is_named = segments.any(|segment| segment != "*");
+        let is_named = name.route.as_deref().is_some_and(is_named_route);
         let is_telling = match symptom {
             Symptom::Failing => true,
             Symptom::Rejected if name.relation == Relation::OwnCalls => name.route.is_some(),
