@@ -117,6 +117,25 @@ fn files_as_people_save_them_are_applied_once_and_exported_again() {
 }
 
 #[test]
+fn a_mistyped_protocol_is_named() {
+    let node = Node::dev();
+    let rules = Rules::of(&[defaults("web", "htp"), defaults("api", "HTTP")]);
+    rules.save(
+        "all.hcl",
+        r#"kind = "proxy-defaults"
+        name = "global"
+        config { protocol = "https" }"#,
+    );
+
+    let printed = rules.check(&node, "apply", 0, "0.json: the protocol \"htp\"");
+    assert!(
+        printed.contains("all.hcl: the protocol \"https\""),
+        "{printed}"
+    );
+    assert_eq!(printed.matches("warning").count(), 2, "{printed}");
+}
+
+#[test]
 fn one_wrong_file_prevents_every_write() {
     let node = Node::dev();
     for (name, content, reason) in [

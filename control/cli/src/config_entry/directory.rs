@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use callboard_proto::api::loose;
 use callboard_proto::config_entry::{ConfigEntry, EntryError};
 use callboard_proto::hcl;
 use serde_json::Value;
 
+use crate::definition_file;
 use crate::error::{Failure, Kind};
 use crate::input::file_text;
 use crate::output::print_note;
@@ -74,7 +74,7 @@ impl Directory {
         }
 
         for value in parse(&file_text(path).map_err(|failure| failure.line())?)? {
-            for warning in loose::mistaken_durations(&value) {
+            for warning in definition_file::warnings(&value) {
                 print_note(format!("warning: {path}: {warning}"));
             }
             let entry =
