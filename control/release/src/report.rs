@@ -176,7 +176,10 @@ impl ReleaseClock {
         } else {
             estimate(plan, &watched.evidence, now)
         };
-        let left = left.filter(|_| is_sound);
+        let for_neighbors = watched.neighbors.time_left(100, now);
+        let left = left
+            .filter(|_| is_sound)
+            .map(|left| left.max(for_neighbors));
         Self {
             elapsed_seconds: elapsed.as_secs(),
             estimate_seconds: left.as_ref().map(Duration::as_secs),
