@@ -243,3 +243,25 @@ fn the_own_zone_and_healthy_instances_come_first() {
     check_error(&node, "resolve web -path page", 2, "it begins with /");
     check_error(&node, "resolve web -header page", 2, "NAME: VALUE");
 }
+
+#[test]
+fn calls_to_an_instance_that_hangs_are_no_failover() {
+    let node = Node::dev();
+    let output = "Get http://10.0.0.1/: context deadline exceeded";
+    let timed_out =
+        json!({"Name": "http", "ServiceID": "a", "Status": "critical", "Output": output});
+    register(&node, "a", "web", json!({"Check": timed_out}));
+
+    check(&node, "web", &[("a", 100, "has only timed out")]);
+    let status = run(&node, "status");
+    assert_eq!(status.code, 8, "{status:?}");
+
+    register(&node, "b", "spare", json!({}));
+    let failover = json!({"*": {"Service": "spare"}});
+    write(
+        &node,
+        json!({"Kind": "service-resolver", "Name": "web", "Failover": failover}),
+    );
+    let status = run(&node, "status");
+    assert_eq!(status.code, 0, "{status:?}");
+}

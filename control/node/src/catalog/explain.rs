@@ -83,7 +83,7 @@ pub struct Instance {
     pub weight: u32,
     /// Its share of the calls, in 0..=1.
     pub share: f64,
-    /// Why it is not called.
+    /// Why it is not called, or why it is called although it is critical.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
@@ -241,7 +241,9 @@ fn instance_rows(
         for entry in entries {
             let found = endpoint(entry);
             let share = share(shares, name, &found);
-            let reason = if share > 0.0 {
+            let reason = if share > 0.0 && found.is_busy() {
+                "none is healthy, and its check has only timed out".to_owned()
+            } else if share > 0.0 {
                 String::new()
             } else if is_reached {
                 why_not(entry, &found, &targets, settings)

@@ -61,7 +61,6 @@ impl InstanceHealth {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Resolution {
-    /// Those that are called come first.
     instances: Vec<ResolvedInstance>,
 }
 
@@ -69,6 +68,14 @@ struct Resolution {
 #[serde(rename_all = "PascalCase")]
 struct ResolvedInstance {
     share: Option<f64>,
+    status: String,
+}
+
+impl ResolvedInstance {
+    /// Without a healthy instance, calls also go to critical ones whose checks have only timed out.
+    fn serves(&self) -> bool {
+        self.share.is_some_and(|share| share > 0.0) && self.status != CheckStatus::Critical.as_str()
+    }
 }
 
 /// The part of a response of `/v1/catalog/node/` that names the services of the node.
@@ -164,10 +171,10 @@ impl CatalogHealth {
         let served = stream::iter(names).map(|name| async move {
             let target = Target::of("/v1/resolve/", &name);
             let resolution = api.look::<Resolution>(target).await?;
-            let share = resolution
-                .value()
-                .and_then(|resolution| resolution.instances.first()?.share);
-            Ok(share.is_some_and(|share| share > 0.0).then_some(name))
+            let is_served = resolution.value().is_some_and(|resolution| {
+                resolution.instances.iter().any(ResolvedInstance::serves)
+            });
+            Ok(is_served.then_some(name))
         });
         let served: Vec<Option<String>> =
             served.buffered(CONCURRENT_REQUESTS).try_collect().await?;
