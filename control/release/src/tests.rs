@@ -448,6 +448,19 @@ fn a_first_deployment_names_a_prevailing_status_and_the_time_that_is_left() {
 }
 
 #[test]
+fn the_estimate_of_a_short_step_includes_the_wait_for_neighbors() {
+    let short = ReleasePlan {
+        step_time: Duration::from_secs(1).into(),
+        ..plan("2")
+    };
+    let mut trial = Trial::of(Web::with(&["2"]), short);
+    trial.observe(json!({"Caller": "web", "Services": [{"Service": "db", "Calls": 30}]}));
+    trial.period(&|_| [good(0), good(30)]);
+
+    assert_eq!(trial.report().clock.unwrap().estimate_seconds, Some(20));
+}
+
+#[test]
 fn scaling_down_is_no_crash() {
     let mut web = Web::with(&["1", "2"]);
     web.deploy("spare", "2");
