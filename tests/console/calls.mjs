@@ -24,6 +24,8 @@ await register("search-3", "critical", "draining: finishing requests before leav
 await logged("/v1/catalog/deregister", { Node: "edge", ServiceID: "search-3" });
 await register("search-4", "critical", "connection refused");
 await register("search-5", "critical");
+await register("search-6", "passing");
+await logged("/v1/catalog/deregister", { Node: "edge", ServiceID: "search-6" });
 await api("PUT", "/v1/catalog/register", { Node: "edge", Address: "192.0.2.1", Service: { Service: "redis", Port: 6379 } });
 await api("PUT", "/v1/catalog/register", { Node: "edge", Address: "192.0.2.1", Service: { Service: "mail", Port: 25 } });
 for (const Protocol of ["tcp", "http"]) await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "search", Protocol });
@@ -72,6 +74,7 @@ await drive(async (page) => {
   const lines = page.locator(".changes li > span").filter({ hasText: "search" });
   await lines.first().waitFor();
   assert.deepEqual((await lines.allTextContents()).map((line) => line.replace(" on edge", "")), [
+    "Deregistered search-6", "Started search-6",
     "Starting search-5", "Failed search-4: connection refused", "Stopped search-3",
     "Started search-4", "Started search-3", "Started search-2", "Started search-1",
   ]);

@@ -7,7 +7,7 @@
  *   Name?: string, Before?: string, Output?: string
  * }} Change
  */
-/** @typedef {"starting" | "started" | "stopping" | "stopped" | "failed" | "gone" | "warning" | "healthy"} Turn */
+/** @typedef {"starting" | "started" | "stopping" | "stopped" | "deregistered" | "failed" | "gone" | "warning" | "healthy"} Turn */
 /** @typedef {Change & { turn?: Turn }} Line what has happened to an instance, or any other change as it is */
 
 /**
@@ -52,8 +52,11 @@ export function story(changes, isMaintenance) {
  */
 function turnOf({ Action, Before, Output }, last, isCritical) {
   if (Action === "registered") return { turn: "started" };
-  if (Action === "deregistered")
-    return { turn: last === "failed" ? "gone" : "stopped", replaces: last === "failed" || last === "stopping" };
+  if (Action === "deregistered") {
+    if (last === "failed") return { turn: "gone", replaces: true };
+    // Without a drain, the log does not tell a stop from a crash.
+    return last === "stopping" ? { turn: "stopped", replaces: true } : { turn: "deregistered" };
+  }
   if (last === "stopping" && isCritical) return undefined;
   if (Action === "critical" && Output?.split(":")[0] === "draining") return { turn: "stopping", replaces: last === "starting" };
   if (last === "starting") return isCritical ? undefined : { turn: "started", replaces: true };

@@ -17,6 +17,7 @@ const TURNS = {
   started: ["passing", "Started"],
   stopping: ["none", "Stopping"],
   stopped: ["none", "Stopped"],
+  deregistered: ["none", "Deregistered"],
   failed: ["critical", "Failed"],
   gone: ["critical", "Failed and removed"],
   warning: ["warning", "Warning"],
