@@ -13,7 +13,7 @@ Every key of a control node's configuration, made from the table that the node c
 
 Files are HCL, JSON or TOML, with Consul's keys; `acl.enabled` stands for `acl { enabled = true \
                        }`. The node reads `-config-file`, the
-files of `-config-dir` by name, `-hcl`, the environment and [the flags](commands.md#agent), in \
+files of `-config-dir` by name, `CONSUL_LOCAL_CONFIG`, `-hcl`, other variables and [the flags](commands.md#agent), in \
                        this order. A later value replaces an
 earlier one, and lists are appended. An unknown key is an error. Durations are strings such as \
                        `\"1m30s\"`.
