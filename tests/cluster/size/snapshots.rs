@@ -76,7 +76,7 @@ fn added_memory(size: u64) -> u64 {
     let mut added = 0;
     let mut record = |what: &str, peak: u64, at_rest: u64| {
         println!(
-            "{what}: {} MiB, at rest {} MiB ({:.2} times)",
+            "figure: {what}: {} MiB, at rest {} MiB ({:.2} times)",
             peak / MIB,
             at_rest / MIB,
             peak as f64 / at_rest as f64

@@ -59,6 +59,6 @@ fn the_cookie_holds_on_every_page() {
 fn long_an_upload_from_far_away() {
     let site = Site::start("", &["--port auto"]);
     let result = visit(&site, "upload");
-    println!("10 MB with a round trip of 100 ms: {result}");
+    println!("figure: 10 MB with a round trip of 100 ms: {result}");
     assert!(result.starts_with("ordered"));
 }

@@ -25,7 +25,7 @@ fn send_crowd(name: &str, proxy: &Process, port: u16) -> (Vec<String>, [u64; 3])
         usage::resident(proxy.pid()).unwrap().all >> 20
     });
     println!(
-        "{name}: {} failed visits; {megabytes:?} MB after each {CONNECTIONS} visitors",
+        "figure: {name}: {} failed visits; {megabytes:?} MB after each {CONNECTIONS} visitors",
         failures.len()
     );
     (failures, megabytes)
@@ -89,7 +89,7 @@ fn long_h2spec_passes() {
     let text = String::from_utf8(h2spec.output().unwrap().stdout).unwrap();
 
     let result = text.lines().last().unwrap();
-    println!("h2spec: {result}");
+    println!("figure: h2spec: {result}");
     // The port also speaks HTTP/1.1, in which it responds with 400 before it closes the connection.
     assert!(
         text.contains("× 2: Sends invalid connection preface"),
