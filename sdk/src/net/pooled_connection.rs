@@ -5,7 +5,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
+use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
@@ -90,9 +90,9 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
                 sender, keep_alive, ..
             } => {
                 let logs_in = authenticates_connection(request.headers());
-                let mut sent = sender.try_send_request(request).await;
+                let sent = sender.try_send_request(request).await;
 
-                if let Ok(headers) = sent.as_mut().map(Response::headers_mut) {
+                if let Ok(headers) = sent.as_ref().map(Response::headers) {
                     // NTLM and Negotiate authenticate the whole connection, so it must not serve
                     // another user. An idle time of zero keeps it out of the pool.
                     *keep_alive = if logs_in {
@@ -100,12 +100,6 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
                     } else {
                         announced_keep_alive(headers).or(*keep_alive)
                     };
-
-                    // `Transfer-Encoding` overrides `Content-Length` (RFC 9112, section 6.3).
-                    // Remove the length, because it would cut the body off at the next hop.
-                    if has_header(headers, &TRANSFER_ENCODING) {
-                        headers.remove(CONTENT_LENGTH);
-                    }
                 }
                 sent
             }

@@ -17,6 +17,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::sidecar::LIMIT;
+
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
 pub(super) struct Caller {
@@ -97,7 +99,10 @@ impl Caller {
             .header("host", "users")
             .body(String::new())
             .unwrap();
-        Some(self.http1(port, request).await.ok()?.status().as_u16())
+        let response = tokio::time::timeout(LIMIT, self.http1(port, request))
+            .await
+            .expect("the enforcer responds or closes the connection");
+        Some(response.ok()?.status().as_u16())
     }
 }
 
