@@ -8,6 +8,9 @@ use crate::report_source::ReadResult;
 /// exhausted.
 const WARNING: u64 = 85;
 const FAILED: u64 = 95;
+/// With this many free bytes, a disk or the memory gets at most a warning. The last percents of a
+/// large one are far more than a node needs.
+const ENOUGH_BYTES: u64 = 1 << 30;
 
 pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
     services(findings, node);
@@ -15,7 +18,7 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
     match node.metrics.as_deref().and_then(open_files) {
         Some((open, max)) => resource(
             findings,
-            (open, max),
+            Supply::of(open, max),
             &format!("file descriptors: {open} of {max} are open"),
             "raise the limit (LimitNOFILE of its unit), or find the client that opens so many \
              connections",
@@ -91,7 +94,7 @@ fn host(findings: &mut Findings, host: &ReadResult<Host>) {
         );
         resource(
             findings,
-            (total.saturating_sub(free), total),
+            Supply::of_bytes(free, total),
             &text,
             "free some space; without it, writes fail",
         );
@@ -107,18 +110,43 @@ fn host(findings: &mut Findings, host: &ReadResult<Host>) {
         );
         resource(
             findings,
-            (total.saturating_sub(free), total),
+            Supply::of_bytes(free, total),
             &text,
             "stop what else uses it, or add memory",
         );
     }
 }
 
-fn resource(findings: &mut Findings, (used, total): (u64, u64), text: &str, remedy: &str) {
-    match used.saturating_mul(100) / total.max(1) {
-        ..WARNING => findings.ok(Part::Node, text),
-        WARNING..FAILED => findings.warning(Part::Node, text, remedy),
-        _ => findings.failed(Part::Node, text, remedy),
+/// How much of a resource is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Supply {
+    Ample,
+    Low,
+    NearlyExhausted,
+}
+
+impl Supply {
+    fn of(used: u64, total: u64) -> Supply {
+        match used.saturating_mul(100) / total.max(1) {
+            ..WARNING => Supply::Ample,
+            WARNING..FAILED => Supply::Low,
+            _ => Supply::NearlyExhausted,
+        }
+    }
+
+    fn of_bytes(free: u64, total: u64) -> Supply {
+        match Supply::of(total.saturating_sub(free), total) {
+            Supply::NearlyExhausted if free >= ENOUGH_BYTES => Supply::Low,
+            supply => supply,
+        }
+    }
+}
+
+fn resource(findings: &mut Findings, supply: Supply, text: &str, remedy: &str) {
+    match supply {
+        Supply::Ample => findings.ok(Part::Node, text),
+        Supply::Low => findings.warning(Part::Node, text, remedy),
+        Supply::NearlyExhausted => findings.failed(Part::Node, text, remedy),
     }
 }
 
@@ -152,8 +180,35 @@ mod tests {
             (95, Outcome::Failed),
         ] {
             let mut findings = Findings::default();
-            resource(&mut findings, (used, 100), "disk", "");
+            resource(&mut findings, Supply::of(used, 100), "files", "");
             assert_eq!(findings.0[0].outcome, expect, "{used}");
+        }
+    }
+
+    #[test]
+    fn disk_and_memory_fail_only_when_little_is_left() {
+        const MIB: u64 = 1 << 20;
+        for (free, total, expect) in [
+            (8_500, 258_000, Outcome::Warning),
+            (1_024, 258_000, Outcome::Warning),
+            (1_023, 258_000, Outcome::Failed),
+            (300, 512, Outcome::Ok),
+            (20, 512, Outcome::Failed),
+        ] {
+            let mut facts = Host::default();
+            facts.disk.free = free * MIB;
+            facts.disk.total = total * MIB;
+            facts.memory.available = free * MIB;
+            facts.memory.total = total * MIB;
+
+            let mut findings = Findings::default();
+            let seen = ReadResult::Seen {
+                value: facts,
+                is_filtered: false,
+            };
+            host(&mut findings, &seen);
+            let outcomes: Vec<Outcome> = findings.0.iter().map(|found| found.outcome).collect();
+            assert_eq!(outcomes, [expect; 2], "{free} of {total} MiB");
         }
     }
 
