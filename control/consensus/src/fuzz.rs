@@ -1,21 +1,22 @@
 //! The fuzz target for Raft messages. `tests/fuzz` calls it; a panic is a finding.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteResponse,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec;
+use crate::messages::{AppendResponse, VoteRequest};
 use crate::types::{Types, Vote};
 
 /// Reads any bytes as each kind of message: they are refused, or encode to a message that decodes
 /// again.
 pub fn raft_message(body: &[u8]) {
     read::<AppendEntriesRequest<Types>>(body);
-    read::<AppendEntriesResponse<Types>>(body);
-    read::<VoteRequest<Types>>(body);
+    read::<AppendResponse>(body);
+    read::<VoteRequest>(body);
     read::<VoteResponse<Types>>(body);
     read::<TransferLeaderRequest<Types>>(body);
     read::<TransferLeaderResponse<Types>>(body);

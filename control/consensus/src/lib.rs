@@ -44,6 +44,7 @@
 //! | `quorum` | whether a leader is in contact with a quorum |
 //! | `maintenance` | the background task: publishes the status, takes checkpoints, purges the log |
 //! | [`transport`], `network`, `checkpoint_transfer` | messages and checkpoints between nodes, as bytes |
+//! | `codec`, `messages` | the encoding of those messages, which all releases share |
 //!
 //! It is a package of its own because instantiating openraft takes about a minute of compile time.
 
@@ -73,6 +74,7 @@ mod long_work;
 pub mod machine;
 mod maintenance;
 mod membership;
+mod messages;
 mod network;
 mod observer;
 pub mod offline;

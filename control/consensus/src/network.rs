@@ -8,8 +8,8 @@ use std::time::Duration;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteResponse,
 };
 use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use crate::checkpoint::{Checkpoint, CheckpointReader, Snapshot};
 use crate::codec::{decode, encode};
 use crate::log::LogStore;
+use crate::messages::{AppendResponse, VoteRequest};
 use crate::status::Peer;
 use crate::transport::{Rpc, Transport, Unreachable};
 use crate::types::{Types, Vote};
@@ -91,6 +92,17 @@ impl Client {
             .map_err(|error| failed(&error))?;
         decode(&answer).map_err(|error| failed(&error))
     }
+
+    async fn send_entries(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+        within: Duration,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let response: AppendResponse = self.call(self.append, request, within).await?;
+        response
+            .for_engine(request)
+            .map_err(|error| unreachable(&error).into())
+    }
 }
 
 fn unreachable(error: &dyn std::fmt::Display) -> openraft::errors::Unreachable<Types> {
@@ -104,7 +116,7 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let is_purged = || rpc.prev_log_id.next_index() < self.log.purged().next_index();
         if self.append == Rpc::Append && rpc.entries.is_empty() && is_purged() {
             // The engine may purge entries that an abandoned replication stream is about to send.
@@ -126,29 +138,29 @@ impl RaftNetworkV2<Types> for Client {
                 .iter()
                 .all(|entry| matches!(entry.payload, openraft::EntryPayload::Membership(_)))
         {
-            return Ok(self
-                .call(self.append, &rpc, option.soft_ttl())
-                .await
-                .unwrap_or(AppendEntriesResponse::Success));
+            let result = self.send_entries(&rpc, option.soft_ttl()).await;
+            return Ok(result.unwrap_or(Ok(rpc.last_log_id())));
         }
 
-        self.call(self.append, &rpc, within).await
+        self.send_entries(&rpc, within).await
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<Types>,
+        rpc: openraft::raft::VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(Rpc::Vote, &rpc, option.soft_ttl()).await
+        self.call(Rpc::Vote, &VoteRequest::new(&rpc), option.soft_ttl())
+            .await
     }
 
     async fn pre_vote(
         &mut self,
-        rpc: VoteRequest<Types>,
+        rpc: openraft::raft::VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(Rpc::PreVote, &rpc, option.soft_ttl()).await
+        self.call(Rpc::PreVote, &VoteRequest::new(&rpc), option.soft_ttl())
+            .await
     }
 
     async fn full_snapshot(

@@ -15,9 +15,7 @@ use openraft::errors::{
 };
 use openraft::impls::ProgressResponder;
 use openraft::impls::leader_id_adv::LeaderId;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, ClientWriteResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, ClientWriteResponse, VoteResponse};
 use openraft::{BasicNode, LinearizerOption, LogIdOptionExt as _, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -36,6 +34,7 @@ use crate::folder::unblock;
 use crate::fork::ForkCheck;
 use crate::log::LogStore;
 use crate::maintenance::Checkpointer;
+use crate::messages::{AppendResponse, VoteRequest};
 use crate::options::Options;
 use crate::published_status::PublishedStatus;
 use crate::quorum::leads_others;
@@ -449,7 +448,7 @@ impl Raft {
     async fn append(
         &self,
         mut request: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, Error> {
+    ) -> Result<AppendResponse, Error> {
         let Shared {
             forks,
             abstention,
@@ -488,18 +487,21 @@ impl Raft {
             request.leader_commit = None;
         }
 
-        let answer = engine
+        let last = request.last_log_id();
+        let result = engine
             .append_entries(request)
             .await
             .map_err(|error| self.failed(error))?;
+        let answer = AppendResponse::new(&result, last);
+
         // The sender is the current leader, so this node calls no election during its lease.
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, AppendResponse::HigherVote(_)) {
             quiet.extend(self.lease());
         }
 
         // A node whose log was damaged may vote again once it has the lost entries back. That is
         // recorded on disk first, after the entries themselves.
-        if completes_repair && answer.is_success() {
+        if completes_repair && answer == AppendResponse::Success {
             log.repaired(true).await.map_err(|error| Error::Fatal {
                 reason: error.to_string(),
             })?;
@@ -510,11 +512,7 @@ impl Raft {
         Ok(answer)
     }
 
-    async fn vote(
-        &self,
-        rpc: Rpc,
-        request: VoteRequest<Types>,
-    ) -> Result<VoteResponse<Types>, Error> {
+    async fn vote(&self, rpc: Rpc, request: VoteRequest) -> Result<VoteResponse<Types>, Error> {
         let Shared {
             abstention, log, ..
         } = &*self.shared;
@@ -527,6 +525,7 @@ impl Raft {
             ));
         }
 
+        let request = request.for_engine(log.vote());
         let answer = if rpc == Rpc::Vote {
             engine.vote(request).await
         } else {

@@ -473,11 +473,12 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
         cluster_name: "callboard".to_owned(),
         // `timers` sends the heartbeats. For the engine this is how long it waits for a response.
         heartbeat_interval: millis(options.heartbeat.max(options.election_min / 5)),
+        enable_tick: false,
         election_timeout_min: millis(options.election_min),
         election_timeout_max: millis(options.election_max),
         enable_pre_vote: Some(true),
-        // `timers` switches the tick on when it is needed.
-        enable_tick: false,
+        // `timers` switches elections on when they are allowed.
+        enable_elect: false,
         // A follower with a damaged log needs entries again that it has acknowledged; see
         // `abstention`.
         allow_log_reversion: Some(true),

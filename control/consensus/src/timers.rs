@@ -1,9 +1,8 @@
-//! Lets the timers of the engine run only while they have something to do.
+//! Decides when the engine sends heartbeats, and when it may call an election.
 //!
-//! The engine looks at its clock five times per heartbeat interval, in every role. Here a leader
-//! without other members has no timer, another leader wakes once per heartbeat, and a follower
-//! switches the engine's clock on only when the lease of its leader is over, before which it would
-//! not call an election anyway.
+//! A leader without other members has no timer, and another leader wakes once per heartbeat. A
+//! follower allows elections only when the lease of its leader is over, and looks at that moment
+//! whether it is fit to lead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +39,6 @@ pub(crate) async fn run(
     may_lead: impl Fn() -> bool,
 ) {
     let mut server = engine.server_metrics();
-    let mut ticking = false;
     let mut next_heartbeat = Instant::now();
     loop {
         let (leads, alone) = {
@@ -54,12 +52,12 @@ pub(crate) async fn run(
             )
         };
 
-        // The engine's clock only serves to call elections, so it runs only while one is allowed.
+        // A leader calls an election too, if the node that should take over does not.
         let now = Instant::now();
         let quiet_until = *quiet.0.lock();
-        let may_elect = !leads && now >= quiet_until && may_lead();
-        if std::mem::replace(&mut ticking, may_elect) != may_elect {
-            engine.runtime_config().tick(may_elect);
+        let may_elect = now >= quiet_until && may_lead();
+        if engine.runtime_config().is_elect_enabled() != may_elect {
+            engine.runtime_config().elect(may_elect);
         }
 
         if leads && !alone && now >= next_heartbeat {

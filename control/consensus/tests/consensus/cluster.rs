@@ -101,6 +101,7 @@ fn peer(id: u64) -> Peer {
     }
 }
 
+#[derive(Default)]
 struct Cluster {
     wires: Wires,
     dirs: HashMap<u64, TempDir>,
@@ -110,11 +111,7 @@ struct Cluster {
 impl Cluster {
     /// Starts nodes 1 to 3 as one cluster.
     async fn three() -> Self {
-        let mut cluster = Self {
-            wires: Wires::default(),
-            dirs: HashMap::new(),
-            journals: HashMap::new(),
-        };
+        let mut cluster = Self::default();
         for id in 1..=3 {
             cluster
                 .start(id, Bootstrap::Together((1..=3).map(peer).collect()))
@@ -294,12 +291,28 @@ async fn a_node_far_behind_receives_a_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_diverged_node_applies_the_entries_that_overtook_the_checkpoint() {
+    let mut cluster = Cluster::default();
+    let leader = cluster.start(1, Bootstrap::Alone).await;
+    let diverged = cluster.start(2, Bootstrap::Wait).await;
+    propose(&leader, 0..10).await;
+    leader.add_voter(peer(2)).await.unwrap();
+    cluster.settle(&numbers(0..10)).await;
+
+    // Of two voters, both have stored each committed entry.
+    diverged.mark_diverged();
+    cluster.propose(2, 10..20).await;
+    leader.checkpoint_now().await.unwrap();
+    cluster.propose(2, 20..30).await;
+
+    let transport = cluster.wires.end(1);
+    leader.send_checkpoint(&peer(2), &*transport).await.unwrap();
+    cluster.settle(&numbers(0..30)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_added_and_removed_and_leadership_is_transferred() {
-    let mut cluster = Cluster {
-        wires: Wires::default(),
-        dirs: HashMap::new(),
-        journals: HashMap::new(),
-    };
+    let mut cluster = Cluster::default();
     let one = cluster.start(1, Bootstrap::Alone).await;
     propose(&one, 0..10).await;
     cluster.start(2, Bootstrap::Wait).await;
