@@ -47,6 +47,10 @@ use crate::types::{Data, Types, Vote};
 /// The interval at which a proposal is retried while a new leader is not ready yet.
 pub(crate) const SETTLE_STEP: Duration = Duration::from_millis(20);
 
+/// For this many leases after a transfer, the leader calls no election. It has a reason to step
+/// down, so every other voter gets its turn first.
+const TRANSFER_LEASES: u32 = 3;
+
 /// The unit in which bytes of waiting proposals are counted.
 pub(crate) const BYTES_UNIT: usize = 1024;
 
@@ -412,11 +416,12 @@ impl Raft {
     }
 
     /// Asks a voter to take over leadership. Returns immediately; subscribe to the status to see
-    /// the change.
+    /// the change. If no other node takes over, this one stands for election again.
     ///
     /// # Errors
     /// When the node stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
+        self.shared.quiet.extend(self.lease() * TRANSFER_LEASES);
         self.engine()
             .trigger()
             .transfer_leader(to)

@@ -24,9 +24,9 @@ impl QuietUntil {
         Self(Arc::new(Mutex::new(until)))
     }
 
-    /// Notes a message of the leader.
-    pub(crate) fn extend(&self, lease: Duration) {
-        *self.0.lock() = Instant::now() + lease;
+    /// Postpones elections until `time` has passed from now.
+    pub(crate) fn extend(&self, time: Duration) {
+        *self.0.lock() = Instant::now() + time;
     }
 }
 

@@ -334,6 +334,22 @@ async fn members_are_added_and_removed_and_leadership_is_transferred() {
     until(&two, |status| status.voters == [peer(2), peer(3)]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_leads_again_if_no_other_node_can_take_over() {
+    let mut cluster = Cluster::default();
+    let leader = cluster.start(1, Bootstrap::Alone).await;
+    let diverged = cluster.start(2, Bootstrap::Wait).await;
+    leader.add_voter(peer(2)).await.unwrap();
+    cluster.propose(2, 0..1).await;
+    cluster.settle(&numbers(0..1)).await;
+    diverged.mark_diverged();
+
+    let term = leader.status().term;
+    leader.transfer_leader(2).await.unwrap();
+    until(&leader, |status| status.ready && status.term > term).await;
+    cluster.propose(2, 1..2).await;
+}
+
 #[tokio::test]
 async fn malformed_messages_are_refused() {
     let dir = tempfile::tempdir().unwrap();
