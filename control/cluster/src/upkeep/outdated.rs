@@ -69,7 +69,7 @@ impl Cluster {
         if is_outdated(parties.last, kept) {
             return Err(format!(
                 "the data of server {} ends at log entry {}, but it has already acknowledged \
-                 entry {kept}",
+                 entry {kept}; its message was delayed, or its data was restored from a copy",
                 node_uuid(parties.from),
                 parties.last
             ));

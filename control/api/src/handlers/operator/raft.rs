@@ -114,8 +114,14 @@ async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {
         })?),
     };
     if call.api.cluster.transfer_leader(successor).await? {
-        Ok(reply::json(&json!({"Success": true}), call.pretty()))
-    } else {
-        Err(Failure::Refused("cannot find peer".to_owned()))
+        return Ok(reply::json(&json!({"Success": true}), call.pretty()));
     }
+
+    // Both begin with Consul's words.
+    let reason = if call.api.cluster.status().voters.len() > 1 {
+        "cannot find peer that takes over: it must be another voter, and respond in time"
+    } else {
+        "cannot find peer"
+    };
+    Err(Failure::Refused(reason.to_owned()))
 }
