@@ -121,7 +121,7 @@ pub(crate) const STEPS: &[Step] = &[
     ),
     Step::new(
         "presence",
-        "200 processes through faults, then 100 are killed",
+        "200 processes through faults, then 100 are killed; needs a quiet machine",
         || {
             soak(
                 "data_plane",
