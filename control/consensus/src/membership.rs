@@ -1,7 +1,7 @@
 //! Changes of the members, one at a time. All are called on the leader.
 //!
-//! A change of the voters has two log entries; between them both the old and the new majority must
-//! agree.
+//! Adding or removing a voter is one log entry. A leader of an earlier release writes two, and
+//! between them both the old and the new majority must agree.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -105,8 +105,8 @@ impl Raft {
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
-    /// Completes a change of the voters whose leader or caller ended after the first entry; no
-    /// effect otherwise.
+    /// Completes a change of the voters that ended after the first of two entries; no effect
+    /// otherwise.
     ///
     /// # Errors
     /// When this node does not lead, or another change is under way.
@@ -141,5 +141,36 @@ impl Raft {
             .get_node(&self.node_id())
             .ok_or(Error::NotLeader { leader: None })?;
         Ok((turn, members))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Nothing;
+    use crate::{Bootstrap, Options};
+
+    #[tokio::test]
+    async fn a_change_that_ended_after_its_first_entry_is_completed() {
+        let options = Options {
+            node_id: Some(1),
+            bootstrap: Bootstrap::Wait,
+            ..Options::default()
+        };
+        let raft = Raft::start(options, Nothing, None).await.unwrap();
+        let joint = openraft::Membership::new_with_defaults(vec![[1].into(), [1].into()], []);
+        raft.engine().initialize(joint).await.unwrap();
+
+        let mut status = raft.subscribe();
+        let settles = async {
+            status.wait_for(|status| status.ready).await.unwrap();
+            assert!(!raft.status().settled);
+
+            raft.finish_change().await.unwrap();
+            status.wait_for(|status| status.settled).await.unwrap();
+        };
+        tokio::time::timeout(Duration::from_secs(60), settles)
+            .await
+            .unwrap();
     }
 }

@@ -59,8 +59,8 @@ pub struct Status {
     /// The voters. During a membership change: the old and the new voters.
     pub voters: Vec<Peer>,
     /// Whether the membership is committed and no change is under way. During a change both the
-    /// old and the new majority must agree (joint consensus, Ongaro 2014, section 4.3), so the
-    /// loss of a single voter may already stop the cluster.
+    /// old and the new majority may have to agree (joint consensus, Ongaro 2014, section 4.3), so
+    /// the loss of a single voter may already stop the cluster.
     pub settled: bool,
     /// Members that receive entries but do not vote.
     pub learners: Vec<Peer>,

@@ -134,7 +134,7 @@ async fn plain_commands_are_written_while_a_member_may_not_read_others() {
         id: 7,
         address: silent.local_addr().unwrap().to_string(),
     };
-    leader.forwarder.raft.add_learner(peer).await.unwrap();
+    leader.forwarder.raft.admit(peer).await.unwrap();
     let mut status = leader.subscribe();
     tokio::time::timeout(
         PATIENCE,
