@@ -19,28 +19,6 @@ use crate::status::Peer;
 const CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Raft {
-    /// Adds a node: as a learner until it has caught up, then as a voter. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way. The node may then remain a
-    /// learner.
-    pub async fn add_voter(&self, peer: Peer) -> Result<(), Error> {
-        self.add_learner(peer.clone()).await?;
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([peer.id])))
-            .await
-    }
-
-    /// Adds a node as a learner, and returns when it has nearly caught up. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way.
-    pub async fn add_learner(&self, peer: Peer) -> Result<(), Error> {
-        let _turn = self.turn().await?;
-        let node = BasicNode::new(&peer.address);
-        let added = self.engine().add_learner(peer.id, node, true).await;
-        added.map(|_| ()).map_err(|error| self.refused(error))
-    }
-
     /// Adds a node as a learner, and returns without waiting for it. Call on the leader.
     ///
     /// # Errors

@@ -208,6 +208,16 @@ async fn until(node: &Raft, reached: impl FnMut(&Status) -> bool) {
         .unwrap();
 }
 
+/// Admits a node, and promotes it when it has stored entries of the leader.
+async fn add_voter(leader: &Raft, id: u64) {
+    leader.admit(peer(id)).await.unwrap();
+    until(leader, |status| {
+        status.matched.get(&id).is_some_and(|&index| index > 0)
+    })
+    .await;
+    leader.promote(id).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_leader_is_replaced_and_catches_up_when_it_returns() {
     let mut cluster = Cluster::three().await;
@@ -296,7 +306,7 @@ async fn a_diverged_node_applies_the_entries_that_overtook_the_checkpoint() {
     let leader = cluster.start(1, Bootstrap::Alone).await;
     let diverged = cluster.start(2, Bootstrap::Wait).await;
     propose(&leader, 0..10).await;
-    leader.add_voter(peer(2)).await.unwrap();
+    add_voter(&leader, 2).await;
     cluster.settle(&numbers(0..10)).await;
 
     // Of two voters, both have stored each committed entry.
@@ -317,8 +327,8 @@ async fn members_are_added_and_removed_and_leadership_is_transferred() {
     propose(&one, 0..10).await;
     cluster.start(2, Bootstrap::Wait).await;
     cluster.start(3, Bootstrap::Wait).await;
-    one.add_voter(peer(2)).await.unwrap();
-    one.add_voter(peer(3)).await.unwrap();
+    add_voter(&one, 2).await;
+    add_voter(&one, 3).await;
     until(&one, |status| status.voters == [peer(1), peer(2), peer(3)]).await;
     propose(&one, 10..20).await;
     cluster.settle(&numbers(0..20)).await;
@@ -339,7 +349,7 @@ async fn a_leader_leads_again_if_no_other_node_can_take_over() {
     let mut cluster = Cluster::default();
     let leader = cluster.start(1, Bootstrap::Alone).await;
     let diverged = cluster.start(2, Bootstrap::Wait).await;
-    leader.add_voter(peer(2)).await.unwrap();
+    add_voter(&leader, 2).await;
     cluster.propose(2, 0..1).await;
     cluster.settle(&numbers(0..1)).await;
     diverged.mark_diverged();
