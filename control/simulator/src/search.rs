@@ -19,7 +19,7 @@ pub(crate) fn expect_no_finding(seeds: &Range<u64>) -> Result<ExitCode> {
     let profile = if cfg!(debug_assertions) {
         ""
     } else {
-        " --release"
+        " --profile simulation"
     };
     for (seed, finding) in &findings {
         println!("seed {seed}: {finding}");
