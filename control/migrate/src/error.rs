@@ -27,7 +27,7 @@ pub enum Error {
     #[error("no bridge is active: the migration {0}")]
     Ended(&'static str),
     /// The bridge has not responded in time.
-    #[error("the bridge does not respond; read its output")]
+    #[error("the bridge does not respond, or is still copying; read its output")]
     Silent,
     /// Any other reason.
     #[error("{0}")]
