@@ -446,6 +446,12 @@ fn any_server_transfers_leadership_and_removes_servers() {
                 .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
         });
     }
+
+    let to_itself = format!("/v1/operator/raft/transfer-leader?id={second}");
+    let refused = two.http.request("POST", &to_itself, b"").unwrap();
+    assert_eq!(refused.status, 500);
+    assert!(refused.text().contains("it must be another voter"));
+
     let (_three, third) = join("three");
     // The change that made it a voter may still be under way.
     let removed = one
