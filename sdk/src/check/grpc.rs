@@ -146,7 +146,10 @@ fn check_grpc_status(headers: &HeaderMap) -> Result<(), ProbeError> {
         None => Err(ProbeError::new("the response has no grpc-status")),
         Some(code) => match text("grpc-message").unwrap_or_default() {
             "" => Err(ProbeError(format!("grpc-status {code}"))),
-            message => Err(ProbeError(format!("grpc-status {code}: {message}"))),
+            encoded => {
+                let message = percent_encoding::percent_decode_str(encoded).decode_utf8_lossy();
+                Err(ProbeError(format!("grpc-status {code}: {message}")))
+            }
         },
     }
 }

@@ -502,7 +502,7 @@ async fn serve_h2(stream: impl AsyncRead + AsyncWrite + Unpin) {
             match output.map(Result::unwrap).as_deref() {
                 Some([0, 0, 0, 0, 0]) => Says::Serving(1),
                 Some([_, _, _, _, _, 0x0A, 4, b'd', b'o', b'w', b'n']) => Says::Serving(2),
-                _ => Says::Status("5", "unknown service"),
+                _ => Says::Status("5", "unknown%20service %C3%BC"),
             }
         };
         let head = http::Response::builder().header("content-type", "application/grpc");
@@ -567,7 +567,7 @@ async fn the_grpc_health_service_decides() {
         Critical,
         &format!("gRPC check {at}/down: status NOT_SERVING"),
     );
-    let expected = format!("gRPC check {at}/else: grpc-status 5: unknown service");
+    let expected = format!("gRPC check {at}/else: grpc-status 5: unknown service ü");
     is(run(grpc(at, "else", None)).await, Critical, &expected);
     let absent = closed_address();
     let expected = format!("gRPC check {absent}: connecting to {absent}: connection refused");

@@ -15,6 +15,7 @@ use callboard::http::find_header;
 use callboard::load::Serving;
 use http::{HeaderMap, Request, Response, StatusCode};
 use parking_lot::Mutex;
+use percent_encoding::percent_decode;
 
 use crate::clients::usage::RequestSlot;
 use crate::outcome::{CallOutcome, ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
@@ -237,7 +238,7 @@ impl Report {
         if let Some(failure) = sidecar_failure {
             let message = headers
                 .get(GRPC_MESSAGE)
-                .map(|text| Bytes::copy_from_slice(text.as_bytes()));
+                .map(|text| percent_decode(text.as_bytes()).collect());
             let reason = message.or(local_text);
             self.failure = Some((
                 failure,

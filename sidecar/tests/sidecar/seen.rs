@@ -78,6 +78,41 @@ async fn the_log_has_every_wanted_request() {
 }
 
 #[tokio::test]
+async fn the_reason_of_a_grpc_failure_is_logged_as_text() {
+    let instance = Instance::http1(|_request| async {
+        let mut response = reply("");
+        for (name, value) in [
+            ("content-type", "application/grpc"),
+            ("grpc-status", "7"),
+            ("grpc-message", "100%25 %C3%BC%0Aand %FF"),
+            ("x-callboard-error", "denied"),
+        ] {
+            response.headers_mut().insert(name, value.parse().unwrap());
+        }
+        Some(response)
+    })
+    .await;
+
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("log");
+    let mut config = config(vec![upstream("web")]);
+    config.access_log = LogConfig {
+        requests: LoggedRequests::Errors,
+        format: LogFormat::Json,
+        file: Some(path.clone()),
+        ..LogConfig::default()
+    };
+    let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")])]);
+    let sidecar = Sidecar::start(config, Source::Fixed(catalog)).await;
+
+    get(sidecar.port("web"), "x", "/a.B/C").await;
+
+    let logged = lines(&path, 1).await;
+    assert_eq!(logged[0]["reason"], "100% ü\nand \u{FFFD}");
+    sidecar.end().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_collector_gets_a_span_for_each_sampled_request() {
     let (sender, mut spans) = tokio::sync::mpsc::unbounded_channel();
     let collector = Instance::http1(move |request| {
