@@ -2,6 +2,7 @@
 
 import com.orbitz.consul.Consul;
 import com.orbitz.consul.ConsulException;
+import com.orbitz.consul.cache.ConsulCache;
 import com.orbitz.consul.cache.KVCache;
 import com.orbitz.consul.cache.ServiceHealthCache;
 import com.orbitz.consul.model.agent.ImmutableRegistration;
@@ -11,6 +12,7 @@ import com.orbitz.consul.model.session.ImmutableSession;
 import java.io.FileInputStream;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
+import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
@@ -28,7 +30,7 @@ public class Uses {
     check("is refused without a token", status(() -> anonymous.keyValueClient().putValue("a", "b")) == 403);
 
     var instances = ServiceHealthCache.newCache(consul.healthClient(), "shop");
-    instances.start();
+    start(instances);
     agent.register(ImmutableRegistration.builder().id("shop-1").name("shop").port(8080).addTags("v1")
         .check(Registration.RegCheck.ttl(600)).build());
     agent.pass("shop-1");
@@ -49,7 +51,7 @@ public class Uses {
     check("has a transaction rolled back",
         status(() -> keys.performTransaction(set, missing)) == 409 && keys.getValue("config/greeting").isEmpty());
     var settings = KVCache.newCache(keys, "config");
-    settings.start();
+    start(settings);
     keys.performTransaction(set);
     until("watches a setting that a transaction writes", () -> has(settings, "before"));
 
@@ -74,6 +76,12 @@ public class Uses {
     tls.init(null, trust.getTrustManagers(), null);
     return Consul.builder().withUrl(url).withReadTimeoutMillis(60_000).withSslContext(tls)
         .withTrustManager((X509TrustManager) trust.getTrustManagers()[0]);
+  }
+
+  // A cache has no map until its first response.
+  static void start(ConsulCache<?, ?> cache) throws InterruptedException {
+    cache.start();
+    if (!cache.awaitInitialized(2, TimeUnit.MINUTES)) throw new AssertionError("a cache got no response");
   }
 
   static boolean has(KVCache settings, String text) {
