@@ -39,6 +39,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the write may be in the log of this node, and be committed later.
+    #[must_use]
+    pub fn may_be_pending(&self) -> bool {
+        let Error::Propose(cause) = self else {
+            return false;
+        };
+        matches!(**cause, callboard_consensus::Error::OutcomeUnknown { .. })
+    }
+
     /// The leader's response is of another type than the request requires.
     pub(crate) fn unexpected_response() -> Error {
         Error::Forwarded("the leader sent an unexpected type of response".into())

@@ -43,6 +43,9 @@ struct Shared {
     cluster: Cluster,
     settings: SessionSettings,
     timers: Mutex<TtlTimers<Text>>,
+    /// The sessions whose deletion may still be committed, each with the term that proposed it. The
+    /// first entry of a later term settles the outcome.
+    pending_deletions: Mutex<HashMap<Text, u64>>,
     /// The address of the holder of each session that has named a presence.
     hosts: Mutex<HashMap<Text, Text>>,
     /// Wakes [`watch`]: a timer fires earlier.
@@ -67,6 +70,7 @@ impl Sessions {
             cluster,
             settings,
             timers: Mutex::default(),
+            pending_deletions: Mutex::default(),
             hosts: Mutex::default(),
             timer_moved: Notify::new(),
         };
@@ -147,12 +151,17 @@ impl Sessions {
         let session = self.shared.cluster.registry().session(id)?.clone();
         let mut timers = self.shared.timers.lock();
         // The expiry is on its way to the log: the client must not believe that the session lives.
-        if timers.has_fired(&session.id) {
+        if timers.has_fired(&session.id) || self.has_pending_deletion(&session.id) {
             return None;
         }
         timers.renew(&session.id, Instant::now());
         drop(timers);
         Some(session)
+    }
+
+    fn has_pending_deletion(&self, id: &Text) -> bool {
+        let proposed_in = self.shared.pending_deletions.lock().get(id).copied();
+        proposed_in.is_some_and(|term| term == self.shared.cluster.status().term)
     }
 
     /// Starts timers for new sessions and removes those of deleted ones.
@@ -165,6 +174,7 @@ impl Sessions {
                 SessionChange::Put(session) => start(&mut timers, session),
                 SessionChange::Removed(session) => {
                     timers.remove(&session.id);
+                    self.shared.pending_deletions.lock().remove(&session.id);
                     self.bind(&session.id, None);
                 }
             }
@@ -185,7 +195,8 @@ impl Sessions {
 }
 
 /// Deletes the sessions whose timers have fired.
-async fn delete_expired(term: &LeaderTerm, timers: &Mutex<TtlTimers<Text>>) {
+async fn delete_expired(term: &LeaderTerm, shared: &Shared) {
+    let timers = &shared.timers;
     let now = Instant::now();
     let due = timers.lock().due_despite(term.last_pause(now), now);
     let commands: Vec<_> = due
@@ -204,6 +215,10 @@ async fn delete_expired(term: &LeaderTerm, timers: &Mutex<TtlTimers<Text>>) {
     );
     let registry = term.registry();
     for session in due.iter().filter_map(|id| registry.session(id)) {
+        if error.may_be_pending() {
+            let mut pending = shared.pending_deletions.lock();
+            pending.insert(session.id.clone(), term.number());
+        }
         start(&mut timers.lock(), session);
     }
 }
@@ -238,7 +253,7 @@ pub async fn watch(sessions: Sessions, stop: CancellationToken) {
             }
             () = sleep_until(next), if leads => {
                 if let Some(term) = term.as_ref().filter(|term| !term.is_over()) {
-                    delete_expired(term, &sessions.shared.timers).await;
+                    delete_expired(term, &sessions.shared).await;
                 }
             }
         }
