@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_consensus::{Raft, Status};
+use callboard_consensus::{Raft, Status, WithoutLease};
 use callboard_registry::{Command, Outcome, Registry};
 use futures_util::future::try_join;
 use tokio_util::sync::CancellationToken;
@@ -95,7 +95,8 @@ impl LeaderTerm {
     /// are too many for one. The quota of the registry does not apply.
     ///
     /// # Errors
-    /// When the term is over. See [`Error`] for whether a write took effect.
+    /// When the term is over, or no quorum has responded recently. See [`Error`] for whether a
+    /// write took effect.
     pub async fn propose_all(&self, commands: &[Command]) -> Result<Vec<Outcome>, Error> {
         if commands.is_empty() {
             return Ok(Vec::new());
@@ -122,14 +123,25 @@ impl LeaderTerm {
             return Ok(outcomes);
         }
 
+        // An expiry that waited could be written after the heartbeat that is meant to undo it.
         let begun = Instant::now();
-        let written = self.cluster.forwarder.propose(entry, self.number).await;
+        let written = self
+            .cluster
+            .forwarder
+            .propose(entry, self.number, WithoutLease::Refuse)
+            .await;
         let written = written.map_err(|error| match error {
             callboard_consensus::Error::NotLeader { .. } => Error::NoLeader,
             error => Error::Propose(Arc::new(error)),
         })?;
         self.cluster.commit_timings().record(begun);
         batch::outcomes(&written.answer)
+    }
+
+    /// The number of the term.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.number
     }
 
     /// Whether this node knows that the term is over, or that it has lost its quorum.

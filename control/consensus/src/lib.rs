@@ -99,6 +99,6 @@ pub use error::Error;
 pub use long_work::long_work;
 pub use machine::{Committed, Machine};
 pub use options::{Bootstrap, Options};
-pub use raft::{Barrier, Proposed, Raft};
+pub use raft::{Barrier, Proposed, Raft, WithoutLease};
 pub use status::{Follower, Leadership, Peer, Role, Status};
 pub use transport::{Rpc, Transport, Unreachable};

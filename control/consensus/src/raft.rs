@@ -64,6 +64,15 @@ pub enum Barrier {
     Quorum,
 }
 
+/// What a leader does with a proposal when no quorum has acknowledged it recently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WithoutLease {
+    /// It tries again for a while. Later proposals may overtake this one.
+    Wait,
+    /// It fails with [`Error::NoQuorum`] at once.
+    Refuse,
+}
+
 /// The result of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed {
@@ -136,7 +145,7 @@ impl Raft {
     /// was accepted. [`Error::OutcomeUnknown`] and [`Error::Fatal`]: the proposal may or may not
     /// take effect.
     pub async fn propose(&self, data: Vec<u8>) -> Result<Proposed, Error> {
-        self.propose_as(data, None).await
+        self.propose_as(data, None, WithoutLease::Wait).await
     }
 
     /// As [`Self::propose`], but only as the leader of a term: a proposal that its caller has given
@@ -144,13 +153,23 @@ impl Raft {
     ///
     /// # Errors
     /// As [`Self::propose`]; [`Error::NotLeader`] too when this node leads in another term.
-    pub async fn propose_in_term(&self, data: Vec<u8>, term: u64) -> Result<Proposed, Error> {
-        self.propose_as(data, Some(term)).await
+    pub async fn propose_in_term(
+        &self,
+        data: Vec<u8>,
+        term: u64,
+        without_lease: WithoutLease,
+    ) -> Result<Proposed, Error> {
+        self.propose_as(data, Some(term), without_lease).await
     }
 
     /// Proposes `data` as a log entry, and waits for the machine's response to it. With a `term`,
     /// it succeeds only if this node leads in that term.
-    async fn propose_as(&self, data: Vec<u8>, term: Option<u64>) -> Result<Proposed, Error> {
+    async fn propose_as(
+        &self,
+        data: Vec<u8>,
+        term: Option<u64>,
+        without_lease: WithoutLease,
+    ) -> Result<Proposed, Error> {
         let Shared {
             options,
             proposals,
@@ -200,7 +219,7 @@ impl Raft {
 
             // Only a leader without a lease gets here. A new leader has none until a quorum has
             // acknowledged it, which takes milliseconds, so the proposal is retried for a while.
-            if Instant::now() + SETTLE_STEP > give_up {
+            if without_lease == WithoutLease::Refuse || Instant::now() + SETTLE_STEP > give_up {
                 return Err(error);
             }
             tokio::time::sleep(SETTLE_STEP).await;

@@ -22,6 +22,15 @@ fn the_first_seeds_have_no_finding() {
     simulate(&["--seeds", "12"]);
 }
 
+/// In 8218, a session is renewed while its deletion is in the log. In the others, a check expires
+/// at a leader without a lease.
+#[test]
+fn no_expiry_follows_an_accepted_renewal() {
+    for seed in ["2359", "2921", "6131", "8218", "8892"] {
+        simulate(&["--seed", seed]);
+    }
+}
+
 #[test]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] =

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_consensus::{Error, Peer, Status};
+use callboard_consensus::{Error, Peer, Status, WithoutLease};
 use callboard_registry::NEWEST_COMMANDS;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -118,7 +118,7 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
     // Every node hashes its registry when it applies this entry, so all hash the same state.
     let log_index = cluster
         .forwarder
-        .propose(log_entry::COMPARE.to_vec(), term)
+        .propose(log_entry::COMPARE.to_vec(), term, WithoutLease::Wait)
         .await?
         .log_index;
     let begun = Instant::now();
@@ -219,6 +219,7 @@ async fn send_registry(cluster: &Cluster, term: u64, members: &[&Peer]) -> Resul
         .propose(
             log_entry::encode(&[]).expect("an empty batch always encodes"),
             term,
+            WithoutLease::Wait,
         )
         .await?;
     forwarder.raft.checkpoint_now().await?;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use callboard_consensus::{Raft, Rpc};
+use callboard_consensus::{Raft, Rpc, WithoutLease};
 use callboard_registry::Command;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
@@ -414,7 +414,7 @@ async fn write(
     let written = match cluster.forwarder.leader() {
         Leader::Local(own_term) if term.is_none_or(|term| term == own_term) => cluster
             .forwarder
-            .propose(entry, own_term)
+            .propose(entry, own_term, WithoutLease::Wait)
             .await
             .map_err(|error| RequestError::from(&error)),
         _ => Err(RequestError::Retry(

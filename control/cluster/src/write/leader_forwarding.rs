@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_consensus::{Leadership, Raft, Role, Status};
+use callboard_consensus::{Leadership, Raft, Role, Status, WithoutLease};
 use callboard_registry::Command;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -345,6 +345,7 @@ impl Forwarder {
         &self,
         entry: Vec<u8>,
         term: u64,
+        without_lease: WithoutLease,
     ) -> Result<CommittedWrite, callboard_consensus::Error> {
         // Ends when another term begins, or when the quorum is lost and does not return in time.
         let deposed = async {
@@ -368,7 +369,7 @@ impl Forwarder {
 
         tokio::select! {
             biased;
-            done = self.raft.propose_in_term(entry, term) => {
+            done = self.raft.propose_in_term(entry, term, without_lease) => {
                 done.map(|done| CommittedWrite { answer: done.answer, log_index: done.log_index })
             }
             () = deposed => Err(callboard_consensus::Error::OutcomeUnknown { leader: None }),
@@ -377,7 +378,7 @@ impl Forwarder {
 
     /// Tries to write an entry as the leader of a term.
     async fn attempt_here(&self, entry: Vec<u8>, term: u64) -> Attempt {
-        match self.propose(entry, term).await {
+        match self.propose(entry, term, WithoutLease::Wait).await {
             Ok(write) => Attempt::Applied(write),
             #[cfg(feature = "bugs")]
             Err(callboard_consensus::Error::OutcomeUnknown { .. })
