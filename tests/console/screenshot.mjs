@@ -27,7 +27,9 @@ await pass(75);
 await drive(async (page) => {
   await page.setViewportSize({ width: 1280, height: 720 });
   await page.goto(`${node}/ui/dc1/services/checkout`);
-  for (const text of ["is aborted", "Release of version 2 aborted", "Live"]) await page.getByText(text).waitFor();
+  for (const text of ["The release of version 2 is aborted", "Release of version 2 aborted", "Live"]) {
+    await page.getByText(text).waitFor();
+  }
   const { y, height } = await page.getByRole("region", { name: "Last hour" }).boundingBox();
   await page.setViewportSize({ width: 1280, height: Math.floor(y + height + 15) });
   const picture = await page.screenshot({ path: shots && `${shots}/console.png` });
