@@ -9,8 +9,8 @@ use callboard_tests::{binaries, needs, wait};
 use serde_json::Value;
 
 /// Starts a server, and returns its address as the leader.
-fn advertised(host: &Namespace, data: &Path) -> String {
-    let mut agent = host.inside(&binaries::control());
+pub(crate) fn advertised(program: &Path, host: &Namespace, data: &Path) -> String {
+    let mut agent = host.inside(program);
     agent.args(["agent", "-server", "-bootstrap", "-data-dir"]);
     let _server = Process::start(agent.arg(data));
 
@@ -23,15 +23,13 @@ fn advertised(host: &Namespace, data: &Path) -> String {
     })
 }
 
-fn configure(host: &Namespace, line: &str) {
+pub(crate) fn configure(host: &Namespace, line: &str) {
     let words = ["-n", host.name()].into_iter().chain(line.split(' '));
     ip(&Vec::from_iter(words)).expect("the namespace is ours");
 }
 
-#[test]
-#[ignore = "needs root for network namespaces: cargo verify"]
-fn a_new_node_takes_its_private_address_and_an_upgraded_one_keeps_its_public_one() {
-    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+/// A host with a public address at `eth0` and a private one, but without a default route.
+pub(crate) fn host_with_two_addresses() -> Namespace {
     let host = Namespace::make("address");
     for line in [
         "link add eth0 type veth peer name eth1",
@@ -42,17 +40,29 @@ fn a_new_node_takes_its_private_address_and_an_upgraded_one_keeps_its_public_one
     ] {
         configure(&host, line);
     }
-    assert_eq!(advertised(&host, &dir.path().join("no route")), "10.0.0.2");
+    host
+}
+
+#[test]
+#[ignore = "needs root for network namespaces: cargo verify"]
+fn a_new_node_takes_its_private_address_and_an_upgraded_one_keeps_its_public_one() {
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let program = binaries::control();
+    let host = host_with_two_addresses();
+    assert_eq!(
+        advertised(&program, &host, &dir.path().join("no route")),
+        "10.0.0.2"
+    );
 
     configure(&host, "route add default dev eth0");
     let data = dir.path().join("data");
     for start in ["first", "second"] {
-        assert_eq!(advertised(&host, &data), "10.0.0.2", "{start}");
+        assert_eq!(advertised(&program, &host, &data), "10.0.0.2", "{start}");
     }
 
     // Earlier releases leave their data without this file.
     std::fs::remove_file(data.join("advertise-addr")).expect("the node has written it");
     for start in ["upgraded", "restarted"] {
-        assert_eq!(advertised(&host, &data), "203.0.113.9", "{start}");
+        assert_eq!(advertised(&program, &host, &data), "203.0.113.9", "{start}");
     }
 }

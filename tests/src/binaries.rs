@@ -18,25 +18,28 @@ pub const BIN_DIR_VARIABLE: &str = "CALLBOARD_TEST_BIN_DIR";
 /// The control node.
 #[must_use]
 pub fn control() -> PathBuf {
-    existing(built().join("callboard"))
+    existing(programs().join("callboard"))
 }
 
 /// The sidecar.
 #[must_use]
 pub fn sidecar() -> PathBuf {
-    existing(built().join("callboard-sidecar"))
+    existing(programs().join("callboard-sidecar"))
 }
 
 /// An example, by name. It is from the same build as the test.
 #[must_use]
 pub fn example(name: &str) -> PathBuf {
-    built();
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build(build_command()));
     existing(profile_folder().join(name))
 }
 
 /// The commits that count as released, oldest first. `control/docs/earlier-versions.md` has their
 /// versions.
-pub const RELEASES: [&str; 5] = ["6f27ba6", "5d1e73a", "ed799add", "a75944dd", "1ffcaaff"];
+pub const RELEASES: [&str; 6] = [
+    "6f27ba6", "5d1e73a", "ed799add", "a75944dd", "1ffcaaff", "87f10091",
+];
 /// The newest of them.
 pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
@@ -90,22 +93,23 @@ pub fn this_test() -> Command {
 /// The command that builds all programs of the workspace.
 #[must_use]
 pub fn build_command() -> Command {
-    // With the whole workspace and an example, dependencies have the features of `cargo test` and
-    // are not compiled again.
-    cargo(&[
-        "build",
-        "--quiet",
-        "--workspace",
-        "--bins",
-        "--example",
-        "demo",
-    ])
+    command_to_build(&["--bins"])
 }
 
-/// Builds the programs at the first call, and returns their directory.
-fn built() -> &'static Path {
+fn command_to_build(programs: &[&str]) -> Command {
+    // With the whole workspace and an example, dependencies have the features of `cargo test` and
+    // are not compiled again.
+    let mut command = cargo(&["build", "--quiet", "--workspace", "--example", "demo"]);
+    command.args(programs);
+    command
+}
+
+/// Builds the control node and the sidecar at the first call, and returns their directory. It
+/// leaves out the examples, which `cargo test` does not need.
+fn programs() -> &'static Path {
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
-    FOLDER.get_or_init(build)
+    let programs = ["--bin", "callboard", "--bin", "callboard-sidecar"];
+    FOLDER.get_or_init(|| build(command_to_build(&programs)))
 }
 
 fn existing(path: PathBuf) -> PathBuf {
@@ -113,12 +117,11 @@ fn existing(path: PathBuf) -> PathBuf {
     path
 }
 
-fn build() -> PathBuf {
+fn build(mut command: Command) -> PathBuf {
     if let Some(folder) = std::env::var_os(BIN_DIR_VARIABLE) {
         return PathBuf::from(folder);
     }
 
-    let mut command = build_command();
     command.stdin(Stdio::null());
     let folder = profile_folder();
     if folder.file_name().is_some_and(|name| name == "release") {

@@ -9,6 +9,7 @@ use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
+use crate::default_address::{advertised, configure, host_with_two_addresses};
 use crate::node_port::node_port;
 
 /// The secret of a token that may read keys.
@@ -221,6 +222,17 @@ fn survives(release: &str, write: fn(Http), reads: &[&str]) {
         .put("/v1/snapshot", snapshot)
         .ok();
     check("restored", &restored);
+}
+
+/// Without its stored address, a node that has data would take that of the default route.
+pub(super) fn a_node_keeps_its_stored_address(release: &str) {
+    let data = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let host = host_with_two_addresses();
+    configure(&host, "route add default dev eth0");
+
+    for program in [binaries::released(release), binaries::control()] {
+        assert_eq!(advertised(&program, &host, data.path()), "10.0.0.2");
+    }
 }
 
 pub(super) fn a_log_with_an_unreadable_entry_opens(release: &str) {

@@ -3,6 +3,7 @@
 //!
 //! A case is a function of the commit. The macro makes a test of each case for each release.
 
+mod applications;
 mod cache;
 mod data;
 mod datacenters;
@@ -90,6 +91,19 @@ release!(
     cache::cached_rules_are_followed,
     releases::releases_survive_in_the_data_directory_and_in_a_snapshot,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
+    datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
+);
+release!(
+    from_87f10091,
+    super::RELEASES[5],
+    applications::what_a_unit_uses_is_still_known,
+    cache::cached_rules_are_followed,
+    releases::releases_survive_in_the_data_directory_and_in_a_snapshot,
+    data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    data::a_node_keeps_its_stored_address,
+    details::a_stored_phase_survives_in_the_data_directory_and_in_a_snapshot,
     datacenters::facts_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
     datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
