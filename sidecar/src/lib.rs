@@ -59,15 +59,16 @@ mod upstreams;
 mod worker;
 
 pub use config::{
-    CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig, Flags,
-    Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig, LogFormat, LoggedRequests,
-    OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol, RedirectConfig, RouteConfig,
-    RouteMatch, Selection, ServiceConfig, Timeouts, TrustedEdge, UpstreamConfig, UpstreamTls,
+    CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig,
+    ExtendedConfig, Flags, Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig,
+    LogFormat, LoggedRequests, OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol,
+    RedirectConfig, RouteConfig, RouteMatch, Selection, ServiceConfig, Timeouts, TrustedEdge,
+    UpstreamConfig, UpstreamTls,
 };
 pub use docker::{DockerFlags, register_containers};
 pub use error::Error;
 pub use ports::inherited::Inherited;
 pub use server::addresses::Addresses;
-pub use server::lifecycle::Lifecycle;
+pub use server::lifecycle::{ExtendedLifecycle, Lifecycle};
 pub use server::start::Server;
 pub use upstreams::directory::Source;

@@ -1,6 +1,7 @@
 //! Builds the settings from the command line, the environment and the settings file, in this order
 //! of precedence.
 
+use super::extended::ExtendedConfig;
 use super::file;
 use super::flags::Flags;
 use super::layer::Layer;
@@ -8,13 +9,13 @@ use super::pod;
 use super::settings::Config;
 use crate::error::Error;
 
-impl Config {
+impl ExtendedConfig {
     /// Reads the flags, the environment, and the file that they name.
     ///
     /// # Errors
     /// [`Error::Usage`] when a setting is unknown, malformed or contradicts another;
     /// [`Error::ReadFile`] when the file cannot be read. Nothing was started.
-    pub fn load(flags: Flags) -> Result<Config, Error> {
+    pub fn load(flags: Flags) -> Result<ExtendedConfig, Error> {
         let path = flags.config.clone();
         let file = match &path {
             Some(path) => file::read(path)?,
@@ -39,6 +40,24 @@ impl Config {
         })
     }
 
+    /// Parses the text of a settings file alone, like [`ExtendedConfig::load`] without flags.
+    ///
+    /// # Errors
+    /// [`Error::Usage`] as for [`ExtendedConfig::load`].
+    pub fn from_toml(text: &str) -> Result<ExtendedConfig, Error> {
+        finish(file::parse(text, file::Format::Toml)?)
+    }
+}
+
+impl Config {
+    /// Reads the flags, the environment, and the file that they name.
+    ///
+    /// # Errors
+    /// As [`ExtendedConfig::load`].
+    pub fn load(flags: Flags) -> Result<Config, Error> {
+        ExtendedConfig::load(flags).map(ExtendedConfig::into_base)
+    }
+
     /// Returns the JSON schema of the settings file.
     #[must_use]
     pub fn schema() -> serde_json::Value {
@@ -50,15 +69,16 @@ impl Config {
     /// # Errors
     /// [`Error::Usage`] as for [`Config::load`].
     pub fn from_toml(text: &str) -> Result<Config, Error> {
-        finish(file::parse(text, file::Format::Toml)?)
+        ExtendedConfig::from_toml(text).map(ExtendedConfig::into_base)
     }
 }
 
 /// Fills in the defaults: first those of a pod, if the settings ask for them.
-fn finish(mut layer: Layer) -> Result<Config, Error> {
+fn finish(mut layer: Layer) -> Result<ExtendedConfig, Error> {
     let pod = layer.pod.then(|| pod::complete(&mut layer)).transpose()?;
-    Ok(Config {
+    let base = Config {
         pod,
         ..layer.finish()?
-    })
+    };
+    Ok(ExtendedConfig { base })
 }

@@ -2,14 +2,15 @@
 //!
 //! Flags override the environment, which overrides the file, which overrides the defaults: `layer`
 //! merges them, `flags` and `file` read them, `settings`, `upstream`, `calls` and `edge` hold the
-//! result. The whole [`Config`] is only used to start things; the path of a request gets the small
-//! structs.
+//! result, and `extended` the settings that are added to it. The whole [`Config`] is only used to
+//! start things; the path of a request gets the small structs.
 
 mod address;
 mod calls;
 mod check;
 mod edge;
 mod edge_flags;
+mod extended;
 mod file;
 mod flags;
 mod inbound;
@@ -33,6 +34,7 @@ pub use calls::{CallConfig, EjectionConfig};
 pub(crate) use check::check;
 pub use edge::EdgeConfig;
 pub use edge_flags::EdgeFlags;
+pub use extended::ExtendedConfig;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
 pub use redirect::RedirectConfig;

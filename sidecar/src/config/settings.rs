@@ -14,6 +14,9 @@ use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::ProxyProtocol;
 
 /// The settings of a sidecar.
+///
+/// This struct and its parts keep their fields. New settings are in
+/// [`ExtendedConfig`](crate::ExtendedConfig).
 #[derive(Debug, Clone)]
 pub struct Config {
     /// The control nodes.

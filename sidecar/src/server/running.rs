@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
 use serde_json::Value;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,7 @@ use super::lifecycle::Lifecycle;
 use super::stop::Stop;
 use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
-use crate::config::{Config, Timeouts, check};
+use crate::config::{Config, ExtendedConfig, Timeouts, check};
 use crate::error::Error;
 use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
@@ -56,7 +56,7 @@ pub(super) struct Running {
     pub(super) phase: watch::Sender<ShutdownPhase>,
     pub(super) log: Arc<AccessLog>,
     pub(super) directory: Arc<Directory>,
-    pub(super) config: Config,
+    pub(super) config: ExtendedConfig,
 }
 
 impl Running {
@@ -66,7 +66,11 @@ impl Running {
     ///
     /// # Errors
     /// When it has to stop because a worker is lost or the registration is refused.
-    pub(super) async fn supervise(&mut self, lifecycle: &mut Lifecycle) -> Result<(), Error> {
+    pub(super) async fn supervise(
+        &mut self,
+        lifecycle: &mut Lifecycle,
+        reloads: &mut mpsc::Receiver<ExtendedConfig>,
+    ) -> Result<(), Error> {
         loop {
             tokio::select! {
                 () = &mut lifecycle.shutdown => return Ok(()),
@@ -86,11 +90,11 @@ impl Running {
 
                 never = Edge::follow(&mut self.edge, &self.config) => match never {},
 
-                Some(new) = lifecycle.reloads.recv() => {
-                    // A reload also reopens the access log, for log rotation.
-                    self.log.reopen();
+                Some(new) = reloads.recv() => self.reload(new),
+                Some(base) = lifecycle.reloads.recv() => {
+                    let mut new = self.config.clone();
+                    new.base = base;
                     self.reload(new);
-                    *self.settings_json.write() = self.config.to_json();
                 }
 
                 // This process keeps serving while its successor starts, and continues if that
@@ -142,7 +146,10 @@ impl Running {
     /// Applies reloaded settings to the running sidecar. Only the upstreams, the edge and most
     /// timeouts can change; other changes are logged as needing a restart. The change is atomic: after
     /// an error, all old settings stay in effect.
-    fn reload(&mut self, mut new: Config) {
+    fn reload(&mut self, mut new: ExtendedConfig) {
+        // A reload also reopens the access log, for log rotation.
+        self.log.reopen();
+
         if let Some(name) = self.config.name().filter(|_| new.is_named_by_login()) {
             new.rename(name);
         }
@@ -155,17 +162,12 @@ impl Running {
             discover: self.config.timeouts.discover,
             ..new.timeouts
         };
-        let edge = if self.config.can_reload_edge(&new) {
-            new.edge
-        } else {
-            self.config.edge.clone()
-        };
-        let merged = Config {
-            edge,
-            upstreams: new.upstreams,
-            timeouts,
-            ..self.config.clone()
-        };
+        let mut merged = self.config.clone();
+        if self.config.can_reload_edge(&new) {
+            merged.edge = new.base.edge;
+        }
+        merged.upstreams = new.base.upstreams;
+        merged.timeouts = timeouts;
 
         if let Err(error) = self.apply(&merged) {
             let cause = std::error::Error::source(&error).map(tracing::field::display);
@@ -185,6 +187,7 @@ impl Running {
                 "new settings applied, except those that need a restart"
             );
         }
+        *self.settings_json.write() = merged.to_json();
         self.config = merged;
     }
 

@@ -20,13 +20,13 @@ use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
 use super::life_report::LifeReport;
-use super::lifecycle::Lifecycle;
+use super::lifecycle::{ExtendedLifecycle, Lifecycle};
 use super::running::Running;
 use super::upstream_ports::Ports;
 use super::{mesh_identity, pod_name};
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
-use crate::config::{CallConfig, Config, Policy, Protocol};
+use crate::config::{CallConfig, Config, ExtendedConfig, Policy, Protocol};
 use crate::error::Error;
 use crate::listeners::threads::WorkerPool;
 use crate::ports::application_port::ApplicationPort;
@@ -46,7 +46,7 @@ const CLOSE_UNUSED_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A sidecar that has bound its ports. It starts with [`Server::run`].
 pub struct Server {
-    config: Config,
+    config: ExtendedConfig,
     source: Source,
     addresses: Addresses,
     admin: Vec<BoundSocket>,
@@ -101,6 +101,18 @@ impl Server {
     /// The same as for [`Server::bind`].
     pub async fn bind_inheriting(
         config: Config,
+        source: impl Into<Option<Source>>,
+        inherited: Inherited,
+    ) -> Result<Server, Error> {
+        Server::bind_extended(config.into(), source, inherited).await
+    }
+
+    /// Binds the ports as [`Server::bind_inheriting`], with all settings.
+    ///
+    /// # Errors
+    /// The same as for [`Server::bind`].
+    pub async fn bind_extended(
+        config: ExtendedConfig,
         source: impl Into<Option<Source>>,
         mut inherited: Inherited,
     ) -> Result<Server, Error> {
@@ -205,6 +217,14 @@ impl Server {
     /// # Errors
     /// As [`Server::run`]. Settings that cannot be applied are logged, and the earlier ones stay.
     pub async fn run_with(self, lifecycle: Lifecycle) -> Result<(), Error> {
+        self.run_extended(lifecycle.into()).await
+    }
+
+    /// Serves as [`Server::run_with`], with all events.
+    ///
+    /// # Errors
+    /// As [`Server::run_with`].
+    pub async fn run_extended(self, lifecycle: ExtendedLifecycle) -> Result<(), Error> {
         self.serve_boxed(lifecycle).await
     }
 
@@ -213,12 +233,17 @@ impl Server {
     #[inline(never)]
     fn serve_boxed(
         self,
-        lifecycle: Lifecycle,
+        lifecycle: ExtendedLifecycle,
     ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
         Box::pin(self.serve(lifecycle))
     }
 
-    async fn serve(mut self, mut lifecycle: Lifecycle) -> Result<(), Error> {
+    async fn serve(mut self, events: ExtendedLifecycle) -> Result<(), Error> {
+        let ExtendedLifecycle {
+            base: mut lifecycle,
+            mut reloads,
+        } = events;
+
         // Held until the end, because an application may close its port and open it again.
         let _reserved = self.application_port.take();
 
@@ -243,7 +268,7 @@ impl Server {
         };
 
         // A failure is followed by an orderly stop too, so that no request is lost.
-        let outcome = running.supervise(&mut lifecycle).await;
+        let outcome = running.supervise(&mut lifecycle, &mut reloads).await;
         running.stop(lifecycle, &life).await;
         outcome
     }

@@ -20,6 +20,7 @@ mod outcomes;
 mod process;
 mod raw;
 mod registration;
+mod released;
 mod request_forms;
 mod seen;
 mod stop;

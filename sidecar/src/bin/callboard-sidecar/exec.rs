@@ -8,7 +8,7 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use callboard_sidecar::{Config, Error, Flags, Server};
+use callboard_sidecar::{Error, ExtendedConfig, Flags, Inherited, Server};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -19,7 +19,7 @@ use crate::panics;
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
-    let mut config = Config::load(flags)?;
+    let mut config = ExtendedConfig::load(flags)?;
     if config.service.is_some() || config.edge.is_some() {
         return Err(usage(
             "`exec` is for a program without a port",
@@ -34,7 +34,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     panics::watch();
     let signals = Signals::listen().context("listening for signals")?;
     callboard::check::open_files::raise();
-    let server = Server::bind(config).await?;
+    let server = Server::bind_extended(config, None, Inherited::default()).await?;
     let command = with_upstream_port(command, &server)?;
     let (child, pid) = spawn(&command, &server.environment(), |it| it)?;
 

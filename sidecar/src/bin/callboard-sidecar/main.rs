@@ -27,7 +27,7 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use anyhow::Context;
-use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, Flags, Server};
+use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, ExtendedConfig, Flags, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use log::Log;
 use process::{print, single_thread_runtime};
@@ -222,7 +222,7 @@ fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
             return start(flags.with_edge(*edge), &[], &SignalFlags::default());
         }
         Command::Check { flags, .. } => {
-            let config = Config::load(*flags)?;
+            let config = ExtendedConfig::load(*flags)?;
             single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
         }
         Command::Docker(flags) => single_thread_runtime()?.block_on(register_containers(flags))?,

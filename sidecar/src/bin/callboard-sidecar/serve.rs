@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
+use callboard_sidecar::{
+    Config, Error, ExtendedConfig, ExtendedLifecycle, Flags, Inherited, Lifecycle, Server,
+};
 use rustix::process::Signal;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
@@ -31,7 +33,7 @@ pub(crate) fn start(
     log: &Log,
     commit: &str,
 ) -> anyhow::Result<ExitCode> {
-    let config = Config::load(flags.clone())?;
+    let config = ExtendedConfig::load(flags.clone())?;
     if config.chooses_port() && command.is_empty() {
         return Err(Error::Usage {
             message: "the port auto needs `run`, which passes it to the application".to_owned(),
@@ -68,7 +70,7 @@ fn seems_a_client(config: &Config) -> bool {
 /// `command` starts the application as a child process, and is empty if the sidecar runs alone.
 /// `flags` are kept to reload the settings.
 async fn serve(
-    config: Config,
+    config: ExtendedConfig,
     flags: Flags,
     command: &[String],
     signals: &SignalFlags,
@@ -89,7 +91,7 @@ async fn serve(
     // Bind the ports before the application starts, so that it can call them at once. Sockets can
     // be inherited from systemd, or from the old process in a hot restart.
     let inherited = Inherited::from_environment().map_err(Error::Replace)?;
-    let server = Server::bind_inheriting(config, None, inherited).await?;
+    let server = Server::bind_extended(config, None, inherited).await?;
     if let Err(error) = print_addresses(&server) {
         // Standard output often leads to the log.
         tracing::warn!(
@@ -116,19 +118,17 @@ async fn serve(
         systemd::notify(&[NotifyState::Ready]);
     }
 
-    let mut lifecycle = Lifecycle {
-        shutdown: Box::pin(draining.clone().cancelled_owned()),
-        reloads,
+    let mut lifecycle = ExtendedLifecycle::from(Lifecycle {
         replacements,
-        before_close: None,
         in_service,
-        application_exit: Arc::default(),
-    };
-    let application_exit = Arc::clone(&lifecycle.application_exit);
+        ..Lifecycle::until(draining.clone().cancelled_owned())
+    });
+    lifecycle.reloads = reloads;
+    let application_exit = Arc::clone(&lifecycle.base.application_exit);
     // The drain stops the application after its inbound requests, and before the outbound ports
     // close.
     if let Some(application) = application.clone() {
-        lifecycle.before_close = Some(Box::pin(async move { application.terminate().await }));
+        lifecycle.base.before_close = Some(Box::pin(async move { application.terminate().await }));
     }
 
     let stop_and_second_interrupt = async {
@@ -148,7 +148,7 @@ async fn serve(
         interrupt.recv().await;
     };
     tokio::select! {
-        stopped = server.run_with(lifecycle) => stopped?,
+        stopped = server.run_extended(lifecycle) => stopped?,
         () = stop_and_second_interrupt => {
             anyhow::bail!("stopped by a second SIGINT; requests in flight were aborted");
         }
