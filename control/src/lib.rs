@@ -1,5 +1,7 @@
 //! The control node: it holds the registry and speaks Consul's HTTP API, DNS and command line.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This crate reads the settings ([`config`]), starts and stops every part ([`server`]), and
 //! completes the command line ([`cli`]). The parts are crates of their own, which do not see the
 //! settings, and are re-exported here:

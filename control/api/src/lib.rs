@@ -1,5 +1,7 @@
 //! Consul's HTTP API, change streams and the console.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This crate owns the HTTP sockets, the routes, the permission checks of requests and the caches of
 //! encoded responses. It does not know how the log is replicated or stored, and it reads no
 //! configuration file: the binary hands it the [`Parts`] of a node.

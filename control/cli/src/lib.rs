@@ -1,5 +1,7 @@
 //! The commands that are clients of a node, one file or directory each.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This crate owns the command line, the output and the exit codes. It reaches a running node only
 //! through its HTTP API, and the other end may be Consul or another release. The binary adds `agent`
 //! and `validate`, which read the configuration of a node.

@@ -1,6 +1,8 @@
 //! The replicated registry as the rest of the control node sees it: writes, reads, waiting for
 //! changes, leadership and membership.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! [`Cluster`] is the handle; no type of the consensus engine or of the gossip library is
 //! visible outside. A write returns when it is on disk at a quorum and visible on this node.
 //!

@@ -1,5 +1,7 @@
 //! The replicated log of a control node: the only place that names openraft and redb.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This package knows bytes, not the registry. The caller supplies a [`Machine`]; [`Raft::propose`]
 //! makes bytes durable on a quorum, passes them to the machine in log order, and returns the
 //! machine's response.

@@ -1,6 +1,8 @@
 //! Copies a registry between Consul and Callboard: once with [`Import`] and [`export`], or
 //! continuously with the [`bridge`].
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! It knows both registries only through their HTTP API, so it holds no state of a node, and treats
 //! their objects as JSON: Consul may have fields that Callboard does not know.
 //!

@@ -1,6 +1,8 @@
 //! The duties of a control node beyond keeping the registry: what it does for its own host, what
 //! its leader does for the cluster, and what it observes.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This crate reads and writes the registry only through `callboard_cluster`. It does not know the
 //! handlers of the HTTP API, xDS, the command line or the format of the configuration: they call
 //! it, and the binary starts its tasks.

@@ -1,5 +1,7 @@
 //! The registry: a deterministic state machine, driven by commands.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! `apply` is the only way to change it. It uses no clock, no random numbers and no settings, so
 //! replicas that apply the same commands have identical state. Rows are in persistent maps: cloning
 //! is cheap, and a reader keeps the state that it started with. `callboard-cluster` applies the

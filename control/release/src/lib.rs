@@ -1,6 +1,8 @@
 //! Releases that guard themselves: a new version of a service gets a growing share of the calls
 //! while it is as good as the old.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! A `release` follows a `plan`, and is a row of the registry, which steers the calls by it. This
 //! crate decides what that row becomes next. It does not know HTTP, and does not steer calls
 //! itself.

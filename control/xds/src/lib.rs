@@ -1,6 +1,8 @@
 //! xDS: gRPC applications and Envoy get their services from this node without another library or
 //! proxy.
 //!
+//! This crate is internal to the program `callboard`: its items can change in any version.
+//!
 //! This crate owns the protocol and the translation of discovery chains into its resources. It
 //! reads the registry, asks the CA for the certificates of proxies, and does not know the HTTP API.
 //! Only the aggregated state-of-the-world stream is served, which all clients support.
