@@ -33,16 +33,10 @@ fn joined(mut servers: Vec<Member>) -> Vec<Member> {
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);
     let at = wait::until("one of the servers to lead", LONG, || {
-        servers.iter().position(leads)
+        servers.iter().position(Member::leads)
     });
     servers.swap(0, at);
     servers
-}
-
-fn leads(member: &Member) -> bool {
-    member
-        .get("/v1/agent/self")
-        .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
 }
 
 fn stale(member: &Member, path: &str) -> Reply {
@@ -119,7 +113,7 @@ fn write_at_the_others(servers: &[Member]) {
 /// Waits until the old leader follows, and compares its keys.
 fn follows_with_every_write(servers: &[Member]) {
     wait::until_true("the old leader to follow", LONG, || {
-        !leads(&servers[0]) && contact(&servers[0]).0
+        !servers[0].leads() && contact(&servers[0]).0
     });
     for server in &servers[1..] {
         let keys = servers[0]
@@ -168,7 +162,7 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
     let hanging = disk::hang(process, &folder);
     write_at_the_others(&servers);
     wait::until_true("another server to lead", LONG, || {
-        servers[1..].iter().any(leads)
+        servers[1..].iter().any(Member::leads)
     });
     let log = servers[0].process.stderr();
     assert!(log.contains("log cannot be written"), "{log}");
@@ -189,7 +183,7 @@ fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
     }
     wait::until_true("the leader to notice", LONG, || {
         let (known, silence) = contact(&servers[0]);
-        !known && silence > 500 && !leads(&servers[0])
+        !known && silence > 500 && !servers[0].leads()
     });
     assert_eq!(
         text(&servers[0].get("/v1/status/leader").expect("a response")),
@@ -264,7 +258,9 @@ fn a_leader_that_is_stopped_hands_leadership_over() {
     assert!(stopped.process.wait(LONG).success());
     let log = stopped.process.stderr();
     assert!(log.contains("handed leadership over"), "{log}");
-    wait::until_true("another server to lead", LONG, || servers.iter().any(leads));
+    wait::until_true("another server to lead", LONG, || {
+        servers.iter().any(Member::leads)
+    });
 }
 
 #[test]

@@ -441,10 +441,7 @@ fn any_server_transfers_leadership_and_removes_servers() {
             .expect("the server responds")
             .ok();
         assert_eq!(reply.json(), serde_json::json!({"Success": true}));
-        wait::until_true("the heir to lead", LONG, || {
-            heir.get("/v1/agent/self")
-                .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
-        });
+        wait::until_true("the heir to lead", LONG, || heir.leads());
     }
 
     let to_itself = format!("/v1/operator/raft/transfer-leader?id={second}");

@@ -23,12 +23,7 @@ fn calls_go_on_and_reach_a_new_instance_after_the_leader_is_killed() {
         .iter()
         .for_each(|server| server.join(&servers[0]));
     wait_for_voters(&servers);
-    let leads = |server: &Member| {
-        server
-            .get("/v1/agent/self")
-            .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
-    };
-    let leader = wait::until("a leader", LONG, || servers.iter().position(leads));
+    let leader = wait::until("a leader", LONG, || servers.iter().position(Member::leads));
     servers.swap(0, leader);
     let addresses = servers
         .each_ref()

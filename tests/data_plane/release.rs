@@ -234,12 +234,9 @@ fn a_bad_release_is_aborted_although_the_leader_is_killed() {
     let new = deploy(http, "new", "2");
     under_calls(site.upstream, || {
         let mut command = site.begin();
-        let leads = |server: &Member| {
-            server
-                .get("/v1/agent/self")
-                .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
-        };
-        let leader = wait::until("a leader", LIMIT, || site.servers.iter().position(leads));
+        let leader = wait::until("a leader", LIMIT, || {
+            site.servers.iter().position(Member::leads)
+        });
         site.servers[leader].process.kill();
         new.set_status(500);
         assert_ends(

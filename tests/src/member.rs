@@ -159,6 +159,13 @@ impl Member {
             .collect()
     }
 
+    /// Whether it responds, and says that it is the leader.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.get("/v1/agent/self")
+            .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
+    }
+
     /// Sends a PUT request.
     ///
     /// # Panics
