@@ -19,12 +19,19 @@ fn simulate(arguments: &[&str]) -> String {
 
 #[test]
 fn the_first_seeds_have_no_finding() {
-    simulate(&["--seeds", "12"]);
+    simulate(&["--seeds", "2"]);
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
+fn the_next_seeds_have_no_finding() {
+    simulate(&["--first", "3", "--seeds", "10"]);
 }
 
 /// In 8218, a session is renewed while its deletion is in the log. In the others, a check expires
 /// at a leader without a lease.
 #[test]
+#[ignore = "slow: cargo verify"]
 fn no_expiry_follows_an_accepted_renewal() {
     for seed in ["2359", "2921", "6131", "8218", "8892"] {
         simulate(&["--seed", seed]);
@@ -32,6 +39,7 @@ fn no_expiry_follows_an_accepted_renewal() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] =
         ["2", "2", "1"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));

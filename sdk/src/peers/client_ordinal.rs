@@ -153,6 +153,7 @@ mod tests {
         /// Regardless of how many clients start and stop at the same time, each finally has a
         /// unique number, and few numbers are free.
         #[test]
+        #[ignore = "slow: cargo verify"]
         fn numbers_are_unique_and_dense(clients in 1usize..40, leave in proptest::collection::vec(any::<bool>(), 40), seed: u32) {
             let mut taken: BTreeSet<u32> = BTreeSet::new();
             let mut all: Vec<OrdinalClaims> = (0..clients).map(|_| OrdinalClaims::default()).collect();

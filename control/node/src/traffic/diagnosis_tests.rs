@@ -106,6 +106,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_healthy_day_has_no_critical_problem_and_at_most_one_warning() {
     const STEPS: u32 = 24 * 720;
 
@@ -140,6 +141,7 @@ fn a_healthy_day_has_no_critical_problem_and_at_most_one_warning() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_problem_begins_by_its_loudness_holds_and_ends() {
     let well = [("GET /", 12.0, 0.0, 10.0), ("POST /order", 0.3, 0.0, 10.0)];
     for (bad, steps_max) in [

@@ -115,9 +115,9 @@ fn guarded(behavior: Behavior, world: &mut World) -> (Release, u64) {
     unreachable!("a release has a deadline")
 }
 
-fn all_runs(behavior: Behavior, rate: f64) -> Ends {
+fn simulate(behavior: Behavior, rate: f64, runs: u64) -> Ends {
     let mut ends = Ends::default();
-    for seed in 0..RUNS {
+    for seed in 0..runs {
         let mut world = World::new(behavior, rate, seed);
         let (release, seconds) = guarded(behavior, &mut world);
         ends.aborted += u64::from(release.state != Promoted);
@@ -146,6 +146,22 @@ fn assert_documented(table: &str) {
 }
 
 #[test]
+fn the_first_seeds_judge_every_version_rightly() {
+    const FIRST_RUNS: u64 = 3;
+    for rate in RATES {
+        for (name, behavior) in BAD {
+            let ends = simulate(behavior, rate, FIRST_RUNS);
+            assert_eq!(ends.aborted, FIRST_RUNS, "{name} at {rate} calls/s");
+        }
+        for (name, behavior) in GOOD {
+            let ends = simulate(behavior, rate, FIRST_RUNS);
+            assert_eq!(ends.aborted, 0, "{name} at {rate} calls/s");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
 fn bad_versions_are_aborted() {
     let mut table = format!(
         "| Bad version | Calls/s | Aborted of {RUNS} | Mean seconds | Mean bad calls | Rolling \
@@ -158,7 +174,7 @@ fn bad_versions_are_aborted() {
                 aborted,
                 seconds,
                 harmed,
-            } = all_runs(behavior, rate);
+            } = simulate(behavior, rate, RUNS);
             let seconds = seconds / RUNS;
             let bad = harmed / RUNS as f64;
             let unguarded = rolling(behavior, rate);
@@ -181,6 +197,7 @@ fn bad_versions_are_aborted() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn good_versions_are_promoted() {
     let mut table = format!(
         "| Good version | Calls/s | Aborted of {RUNS} | Mean seconds |\n| --- | --- | --- | --- |\n"
@@ -190,7 +207,7 @@ fn good_versions_are_promoted() {
         for rate in RATES {
             let Ends {
                 aborted, seconds, ..
-            } = all_runs(behavior, rate);
+            } = simulate(behavior, rate, RUNS);
             writeln!(
                 table,
                 "| {name} | {rate} | {aborted} | {} |",

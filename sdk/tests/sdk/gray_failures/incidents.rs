@@ -91,6 +91,7 @@ async fn share_with(fault: Fault, path: impl Fn() -> &'static str) -> f64 {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn an_instance_gets_calls_by_its_good_ones_and_not_by_its_speed() {
     run(|| async {
         let quick = share_with(Fault::Responds(200), || "/long").await;
@@ -105,6 +106,7 @@ fn an_instance_gets_calls_by_its_good_ones_and_not_by_its_speed() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
     let loads = [
         ("/long", 0.1),
@@ -152,6 +154,7 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn overload_ends_when_the_load_does() {
     // With `/shed-late`, timeouts and quick failures come together.
     let cases = [2, 3, 5, 10]
@@ -239,6 +242,7 @@ fn the_verdict_of_the_registry_counts_until_an_own_call_is_good() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_move_to_a_failover_target_that_does_better_and_return_slowly() {
     for (front, fault) in [Front::Http, Front::Tonic].into_iter().flat_map(|front| {
         [Fault::Fails, Fault::Hangs, Fault::FailsHalf, Fault::Stalls].map(|fault| (front, fault))
@@ -263,6 +267,7 @@ fn calls_move_to_a_failover_target_that_does_better_and_return_slowly() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_stay_at_a_target_unless_its_failover_does_better() {
     let loads = [
         (BAD_PATH, 0.05),

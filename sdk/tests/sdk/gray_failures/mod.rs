@@ -187,6 +187,7 @@ fn every_front_reads_the_status_of_grpc_calls() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn an_instance_that_was_broken_for_long_has_its_share_again_within_a_minute() {
     let case = Case {
         front: Front::Tower,
@@ -278,6 +279,7 @@ fn an_error_that_all_instances_give_ejects_none() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_still_flow_when_all_instances_are_broken_alike() {
     for case in cases().filter(|case| case.front == Front::Tower) {
         for fault in [Fault::Fails, Fault::Hangs, Fault::Slow] {

@@ -137,6 +137,7 @@ async fn seconds_lost(callers: usize, fault: fn(&mut Workers)) -> f64 {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_chain_recovers_from_a_short_stall() {
     for (callers, limit) in [(1, 3.5), (3, 5.0), (12, 15.0)] {
         run(|| async move {
