@@ -3,6 +3,7 @@
 //! packaged crates.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use callboard_tests::binaries::workspace;
 use callboard_tests::node::Node;
 use callboard_tests::process::{Process, succeed};
 use callboard_tests::sdk_project::{self, PATH};
+use callboard_tests::tools;
 
 /// The packages that the project needs, with the directory of each.
 const PACKAGES: [&str; 2] = ["callboard-proto", "callboard"];
@@ -57,6 +59,19 @@ fn packages(into: &Path) -> Vec<(&'static str, PathBuf)> {
     PACKAGES.map(unpack).into()
 }
 
+/// Returns a directory in which `callboard` is this checkout. It is the same for all tests, because
+/// Cargo would compile the SDK again for each other path.
+fn beside_a_clone() -> PathBuf {
+    let checkout = crc32fast::hash(workspace().as_os_str().as_encoded_bytes());
+    let folder = tools::cache().join(format!("quickstart-{checkout:08x}"));
+    std::fs::create_dir_all(&folder).expect("creating a directory succeeds");
+
+    match std::os::unix::fs::symlink(workspace(), folder.join("callboard")) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => panic!("linking: {error}"),
+        _ => folder,
+    }
+}
+
 /// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more`
 /// is added to the manifest.
 fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
@@ -85,10 +100,7 @@ fn build_program(folder: &Path, name: &str, source: &str, more: &str, program: &
 #[test]
 #[ignore = "downloads and compiles crates: cargo verify"]
 fn the_program_of_the_crate_page_runs_when_pasted() {
-    let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard"))
-        .expect("creating a link succeeds");
-    greets(&build(folder.path(), "from-path", PATH, ""));
+    greets(&build(&beside_a_clone(), "from-path", PATH, ""));
 }
 
 /// Only a project of its own lacks the feature `tls`, which the tests of the workspace enable.
@@ -102,10 +114,7 @@ async fn a_program_without_tls_learns_what_the_mesh_needs() {
             println!("{}", client.service("web")?.get("/").send().await.unwrap_err());
             Ok(())
         }"#;
-    let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard"))
-        .expect("creating a link succeeds");
-    let program = build_program(folder.path(), "without-tls", PATH, "", PROGRAM);
+    let program = build_program(&beside_a_clone(), "without-tls", PATH, "", PROGRAM);
 
     let registry = callboard::testing::Registry::start();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -23,7 +23,11 @@ pub fn write(folder: &Path, name: &str, source: &str, more: &str, program: &str)
         .split_once(PATH)
         .expect("the page names the SDK by its path");
 
-    let project = folder.join("project");
+    let project = folder.join(name);
+    // An earlier project would leave its lock file, and with it the versions of that day.
+    if project.exists() {
+        std::fs::remove_dir_all(&project).expect("removing a directory succeeds");
+    }
     std::fs::create_dir_all(project.join("src")).expect("creating a directory succeeds");
     let package =
         format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
