@@ -15,7 +15,9 @@ pub fn from_env(variable: &str, default: Duration) -> Result<Duration, String> {
     })
 }
 
-fn parse(text: &str) -> Option<Duration> {
+/// Parses a duration such as `90s`, `10m` or `1h`.
+#[must_use]
+pub fn parse(text: &str) -> Option<Duration> {
     let units = [('s', 1), ('m', 60), ('h', 3600)];
     let (number, unit) = units
         .iter()

@@ -100,3 +100,18 @@ fn the_top_level_is_fixed() {
         "the list of files at the top level is fixed; these are not in it: {strange:#?}"
     );
 }
+
+/// `cargo verify` runs the ignored tests of libraries and test binaries only.
+#[test]
+fn no_program_has_an_ignored_test() {
+    let programs = ["/src/bin/", "/packaging/src/", "/simulator/src/"];
+    let never_run: Vec<String> = sources("rs")
+        .into_iter()
+        .filter(|(path, _)| {
+            path.starts_with("examples/") || programs.iter().any(|part| path.contains(part))
+        })
+        .filter(|(_, text)| text.contains("#[ignore"))
+        .map(|(path, _)| path)
+        .collect();
+    assert!(never_run.is_empty(), "{never_run:#?}");
+}

@@ -34,9 +34,8 @@ pub(crate) fn check() -> Outcome {
     run(&mut cargo(&["images"]))?;
 
     let mut tests = nextest::command(Build::Debug, "binary(=install) and test(/^docker::/)")?;
-    tests.arg("--run-ignored=all");
     if std::env::var_os(SHELL).is_some() {
-        return nextest::run(&mut tests);
+        return nextest::run_whole(&mut tests);
     }
 
     install::all(FOR_GUEST, &[])?;
@@ -62,7 +61,7 @@ pub(crate) fn check() -> Outcome {
         guest.pid(),
         directory.display()
     );
-    nextest::run(
+    nextest::run_whole(
         tests
             .env(SHELL, shell)
             .env("CALLBOARD_TEST_DOCKER_REBOOT", "1"),

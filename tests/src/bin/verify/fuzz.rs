@@ -11,6 +11,9 @@ use callboard_tests::{length, needs};
 
 use crate::step::{Outcome, missing, output, run};
 
+/// The variable with the time for each target.
+pub(crate) const LENGTH_VARIABLE: &str = "CALLBOARD_FUZZ";
+
 const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
                      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
                      -Cllvm-args=-sanitizer-coverage-pc-table \
@@ -32,9 +35,9 @@ pub(crate) fn check() -> Outcome {
 }
 
 /// Builds the fuzz targets, and runs each with a random seed for ten minutes, or for the time in
-/// `CALLBOARD_FUZZ`.
+/// [`LENGTH_VARIABLE`].
 pub(crate) fn all() -> Outcome {
-    let seconds = length::from_env("CALLBOARD_FUZZ", Duration::from_secs(600))?.as_secs();
+    let seconds = length::from_env(LENGTH_VARIABLE, Duration::from_secs(600))?.as_secs();
     needs::find("c++").ok_or_else(|| {
         missing("libFuzzer needs a C++ compiler, and `c++` is missing".to_owned())
     })?;

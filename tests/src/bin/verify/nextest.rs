@@ -34,8 +34,35 @@ pub(crate) enum Build {
     Release,
 }
 
-/// Builds the binaries, and returns a command that runs the tests of a filter expression.
+/// The arguments that select every test binary. Cargo's default leaves out the suites, which have
+/// `test = false`. The unit tests of programs are missing; `cargo test` runs them all.
+pub(crate) const ALL_BINARIES: &[&str] = &["--lib", "--test", "*"];
+
+/// Builds the programs, and returns a command that runs the tests of a filter expression, the
+/// ignored ones too.
 pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
+    let mut command = run_command(build, filter)?;
+    command.args(ALL_BINARIES);
+    Ok(command)
+}
+
+/// The same for one test binary. No other is built.
+pub(crate) fn command_for(binary: &str, build: Build, filter: &str) -> Result<Command, Stop> {
+    let mut command = run_command(build, filter)?;
+    command.args(["--test", binary]);
+    Ok(command)
+}
+
+/// Installs nextest, and returns one of its commands for the whole workspace.
+pub(crate) fn nextest(subcommand: &str) -> Result<Command, Stop> {
+    let sources = [Source::Conda(VERSION), Source::Crate(VERSION)];
+    let mut command = cargo_by(&install::cargo_tool("cargo-nextest", &sources)?);
+    command.args(["nextest", subcommand, "--workspace", "--cargo-quiet"]);
+    command.arg("--run-ignored=all");
+    Ok(command)
+}
+
+fn run_command(build: Build, filter: &str) -> Result<Command, Stop> {
     step::run(&mut build_command())?;
     let directory = match build {
         Build::Debug => "debug",
@@ -55,18 +82,8 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
         }
     };
 
-    let mut command = cargo_by(&install::cargo_tool(
-        "cargo-nextest",
-        &[Source::Conda(VERSION), Source::Crate(VERSION)],
-    )?);
-    command.args([
-        "nextest",
-        "run",
-        "--workspace",
-        "--cargo-quiet",
-        "--filterset",
-        filter,
-    ]);
+    let mut command = nextest("run")?;
+    command.args(["--filterset", filter]);
     command
         .args(["--message-format", "libtest-json", "--color", "never"])
         .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
@@ -84,9 +101,24 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     Ok(command)
 }
 
-/// Runs `command`, a run of nextest with JSON output, and reports its result. Prints the
-/// measurements that tests log on lines starting with `figure:`, the slowest tests, and the totals.
+/// Runs a [`command`]. It passes even if some of its tests cannot run on this machine.
 pub(crate) fn run(command: &mut Command) -> Outcome {
+    run_and_print(command).map(|_ignored| ())
+}
+
+/// Runs a [`command`], which passes only if all of its tests have run.
+pub(crate) fn run_whole(command: &mut Command) -> Outcome {
+    match run_and_print(command)? {
+        0 => Ok(()),
+        ignored => Err(Stop::Skipped(format!(
+            "{ignored} of its tests cannot run on this machine; the others passed"
+        ))),
+    }
+}
+
+/// Runs nextest with JSON output, and returns the number of tests that cannot run. Prints the
+/// measurements that tests log on lines starting with `figure:`, the slowest tests, and the totals.
+fn run_and_print(command: &mut Command) -> Result<usize, Stop> {
     let output = step::output(command)?;
     let log = String::from_utf8_lossy(&output.stderr);
     let tally = Tally::of(&String::from_utf8_lossy(&output.stdout), needs::strict());
@@ -130,7 +162,7 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
     if tally.passed == 0 {
         Err(Stop::Skipped("no test can run on this machine".to_owned()))
     } else {
-        Ok(())
+        Ok(ignored)
     }
 }
 

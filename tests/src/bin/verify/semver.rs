@@ -15,6 +15,10 @@ const HARMLESS: [(&str, &str); 1] = [(
     "hidden items have no auto traits in the output of rustdoc; the type still has them",
 )];
 
+/// The first release with which the sidecar's crate is compared. Up to it, its structs have gained
+/// fields.
+const FIRST_WITH_SIDECAR: &str = "87f10091";
+
 /// Runs cargo-semver-checks for the libraries that applications use.
 pub(crate) fn check() -> Outcome {
     let binary =
@@ -28,6 +32,9 @@ pub(crate) fn check() -> Outcome {
             "--package",
             "callboard-proto",
         ]);
+        if promises_the_sidecar(commit) {
+            command.args(["--package", "callboard-sidecar"]);
+        }
         command.args(["--baseline-rev", commit, "--release-type", "minor"]);
         command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
         // Otherwise changes behind the hidden paths of the SDK's modules would not be reported.
@@ -40,6 +47,11 @@ pub(crate) fn check() -> Outcome {
             }
         })
     }))
+}
+
+fn promises_the_sidecar(commit: &str) -> bool {
+    let mut releases = RELEASES.iter().skip_while(|it| **it != FIRST_WITH_SIDECAR);
+    releases.any(|release| *release == commit)
 }
 
 /// Whether the output of a failed run reports changes, and only those in [`HARMLESS`]. They are
@@ -64,6 +76,12 @@ fn is_harmless(output: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_sidecar_is_compared_with_the_last_release_but_not_with_the_first() {
+        assert!(promises_the_sidecar(RELEASES[RELEASES.len() - 1]));
+        assert!(!promises_the_sidecar(RELEASES[0]));
+    }
 
     #[test]
     fn only_listed_changes_are_harmless() {

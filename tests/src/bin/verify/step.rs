@@ -6,6 +6,13 @@ use callboard_tests::cargo::cargo;
 use callboard_tests::needs;
 use serde_json::Value;
 
+/// The arguments of two cargo commands that together select all libraries, programs, tests and
+/// benchmarks. `--all-targets` leaves out the suites, which have `test = false`.
+pub(crate) const EVERY_TARGET: [&[&str]; 2] = [
+    &["--workspace", "--all-targets"],
+    &["--workspace", "--test", "*"],
+];
+
 /// A step.
 pub(crate) struct Step {
     /// The name on the command line.
@@ -81,13 +88,18 @@ pub(crate) fn output(command: &mut Command) -> Result<Output, String> {
         .map_err(|error| format!("starting {command:?} failed: {error}"))
 }
 
-/// Returns what `cargo metadata` prints with these arguments.
-pub(crate) fn metadata(arguments: &[&str]) -> Result<Value, String> {
-    let printed = output(cargo(&["metadata", "--format-version=1"]).args(arguments))?;
+/// Runs a command, and returns the JSON that it prints.
+pub(crate) fn json(command: &mut Command) -> Result<Value, String> {
+    let printed = output(command)?;
     serde_json::from_slice(&printed.stdout).map_err(|error| {
         format!(
-            "cargo metadata: {error}\n{}",
+            "{command:?} printed no JSON: {error}\n{}",
             String::from_utf8_lossy(&printed.stderr)
         )
     })
+}
+
+/// Returns what `cargo metadata` prints with these arguments.
+pub(crate) fn metadata(arguments: &[&str]) -> Result<Value, String> {
+    json(cargo(&["metadata", "--format-version=1"]).args(arguments))
 }

@@ -5,14 +5,12 @@ use std::process::Command;
 
 use callboard_tests::binaries::workspace;
 use callboard_tests::cargo::cargo;
-use callboard_tests::node::AT_AGENT_VARIABLE;
 use callboard_tests::sources;
 use callboard_tests::tools::{self, Source, Tool};
 
 use crate::install::{self, Package};
-use crate::nextest::{self, Build, LONG};
-use crate::step::{Outcome, Step, Stop, missing, run};
-use crate::{book, systems};
+use crate::step::{EVERY_TARGET, Outcome, Step, Stop, all, missing, run};
+use crate::{book, suites, systems};
 
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
@@ -47,21 +45,22 @@ pub(crate) const STEPS: &[Step] = &[
         book::build,
     ),
     Step::new("clippy", "clippy reports no warning", clippy),
-    Step::new(
-        "systems",
-        "the SDK compiles for Windows, and the workspace for macOS",
-        systems::check,
-    ),
     INSTALL,
     Step::new(
         "at-agent",
         "clients at a client agent instead of a server",
-        at_agent,
+        suites::at_agent,
     ),
     Step::new(
         "suites",
-        "the tests that need other software, root or more time",
-        suites,
+        "the suites, and the other tests that need software, root or more time",
+        suites::all,
+    ),
+    // It is last, because `.ci/run` makes its builds in the background meanwhile.
+    Step::new(
+        "systems",
+        "the SDK compiles for Windows, and the workspace for macOS",
+        systems::check,
     ),
 ];
 
@@ -109,40 +108,6 @@ const TOOLS: &[Tool] = &[
     tools::GO_CLIENTS,
 ];
 
-/// Runs all tests of a test binary or of one of its top modules, apart from the long ones.
-pub(crate) fn suite(name: &str) -> Outcome {
-    // Nextest refuses a `binary` expression that matches no binary.
-    let is_binary = workspace()
-        .join("tests")
-        .join(name)
-        .join("main.rs")
-        .is_file();
-    let named = if is_binary {
-        format!("binary(={name})")
-    } else {
-        format!("kind(test) and test(/^{name}::/)")
-    };
-    nextest::run(
-        nextest::command(Build::Debug, &format!("{named} and not {LONG}"))?
-            .arg("--run-ignored=all"),
-    )
-}
-
-fn suites() -> Outcome {
-    nextest::run(nextest::command(Build::Debug, &format!("not {LONG}"))?.arg("--run-ignored=only"))
-}
-
-/// Runs the quick clients that do not expect their node to be alone in its cluster.
-fn at_agent() -> Outcome {
-    let filter = "binary(=interop) and \
-         test(/^(go::the_go_client|intro::|javascript::the_watch|tools::curl_uses_the_api)/)";
-    nextest::run(
-        nextest::command(Build::Debug, filter)?
-            .arg("--run-ignored=all")
-            .env(AT_AGENT_VARIABLE, "1"),
-    )
-}
-
 fn fmt() -> Outcome {
     Ok(run(&mut cargo(&["fmt", "--all", "--check"]))?)
 }
@@ -157,16 +122,11 @@ fn workflows() -> Outcome {
 }
 
 fn clippy() -> Outcome {
-    Ok(run(&mut cargo(&[
-        "clippy",
-        "--quiet",
-        "--workspace",
-        "--all-targets",
-        "--keep-going",
-        "--",
-        "-D",
-        "warnings",
-    ]))?)
+    all(EVERY_TARGET.map(|targets| {
+        run(cargo(&["clippy", "--quiet", "--keep-going"])
+            .args(targets)
+            .args(["--", "-D", "warnings"]))
+    }))
 }
 
 /// Builds the documentation of the packages that the arguments select.

@@ -5,9 +5,9 @@ use std::process::Command;
 
 use callboard_tests::binaries::workspace;
 
-use super::compile::{EVERYTHING, builds, cargo_for, check_packages};
+use super::compile::{builds, cargo_for, check_packages};
 use crate::install::{self, Package};
-use crate::step::{Outcome, Stop, all, run};
+use crate::step::{EVERY_TARGET, Outcome, Stop, all, run};
 
 const TARGET: &str = "aarch64-unknown-linux-gnu";
 const LINKER: &str = "aarch64-linux-gnu-gcc";
@@ -32,7 +32,11 @@ pub(crate) fn check() -> Outcome {
         .args(["--package", "callboard-control"])
         .args(["--package", "callboard-sidecar"]))?;
 
-    all([run_example(), check_packages(cargo()?, EVERYTHING)])
+    let mut results = vec![run_example()];
+    for targets in EVERY_TARGET {
+        results.push(check_packages(cargo()?, targets));
+    }
+    all(results)
 }
 
 fn cargo() -> Result<Command, Stop> {

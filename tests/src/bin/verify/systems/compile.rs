@@ -8,7 +8,7 @@ use callboard_tests::cargo::{cargo, cargo_by};
 use callboard_tests::tools::CROSS_RUST;
 
 use crate::install;
-use crate::step::{Outcome, Stop, all, metadata, missing, output};
+use crate::step::{EVERY_TARGET, Outcome, Stop, all, metadata, missing, output};
 
 const MACOS: &str = "aarch64-apple-darwin";
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
@@ -16,15 +16,16 @@ const WINDOWS: &str = "x86_64-pc-windows-msvc";
 /// The packages whose build scripts compile C.
 const WITH_C: [&str; 2] = ["libmimalloc-sys", "ring"];
 
-/// The arguments that select all libraries, programs, tests and benchmarks.
-pub(super) const EVERYTHING: &[&str] = &["--workspace", "--all-targets"];
-
 /// Checks the SDK for Windows, and the workspace for macOS.
 pub(crate) fn check() -> Outcome {
-    all([
-        check_packages(without_c(WINDOWS)?, &["--package", "callboard"]),
-        check_packages(without_c(MACOS)?, EVERYTHING),
-    ])
+    let mut results = vec![check_packages(
+        without_c(WINDOWS)?,
+        &["--package", "callboard"],
+    )];
+    for targets in EVERY_TARGET {
+        results.push(check_packages(without_c(MACOS)?, targets));
+    }
+    all(results)
 }
 
 /// Runs `cargo check` with every feature. A warning is a failure.
