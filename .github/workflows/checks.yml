@@ -19,7 +19,7 @@ defaults:
     shell: bash
 
 env:
-  # A fresh checkout has no earlier build for incremental compilation to reuse.
+  # The cache keeps the built dependencies. It has nothing that incremental compilation could reuse.
   CARGO_INCREMENTAL: "0"
   # A fixed version, because a new Rust brings new lints.
   RUSTUP_TOOLCHAIN: "1.95"
@@ -36,6 +36,10 @@ jobs:
         with:
           init-shell: none
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --component clippy,rustfmt
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+          cache-directories: ~/.cache/callboard-tests
       - run: cargo verify fmt workflows package deny doc book clippy
 
   systems:
@@ -49,6 +53,10 @@ jobs:
         with:
           init-shell: none
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+          cache-directories: ~/.cache/callboard-tests
       - run: cargo verify systems
 
   tests:
@@ -64,7 +72,13 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # Tests read the released commits.
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
       - run: cargo test --locked --no-fail-fast
+      - name: Run the suites, as far as they need neither Linux nor other software
+        if: ${{ !cancelled() && runner.os == 'macOS' }}
+        run: cargo test --locked --no-fail-fast --test '*'
 
   suites:
     runs-on: ubuntu-24.04
@@ -82,8 +96,15 @@ jobs:
           go-version-file: tests/interop/go_client/go.mod
           cache: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+          cache-directories: ~/.cache/callboard-tests
       - name: Run the suites as root, to install packages and create network namespaces
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo verify install at-agent suites
+      - name: Let the cache read what root has built
+        if: always()
+        run: sudo chown --recursive "$USER" target ~/.cargo ~/.cache
 
   # The tests of the SDK use the harness, which needs Unix.
   windows:
@@ -94,6 +115,9 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
       - run: cargo build --locked --package callboard --all-features
 
   oldest-rust:
@@ -103,8 +127,15 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Check the workspace with the rust-version of Cargo.toml
+      - name: Install the rust-version of Cargo.toml
         run: |
           oldest=$(grep '^rust-version' Cargo.toml | cut -d '"' -f 2)
           rustup toolchain install "$oldest" --no-self-update --profile minimal
-          cargo "+$oldest" check --locked --workspace --all-targets
+          echo "OLDEST_RUST=$oldest" >> "$GITHUB_ENV"
+      - uses: Swatinem/rust-cache@v2
+        env:
+          RUSTUP_TOOLCHAIN: ${{ env.OLDEST_RUST }}
+        with:
+          cache-on-failure: true
+      - run: cargo "+$OLDEST_RUST" check --locked --workspace --all-targets
+      - run: cargo "+$OLDEST_RUST" check --locked --workspace --test '*'
