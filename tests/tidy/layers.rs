@@ -14,7 +14,7 @@ use crate::sources::PACKAGES;
 
 #[test]
 fn the_directories_of_the_sdk_are_layers() {
-    assert_layers("sdk", "CONTRIBUTING.md", "### Layers of the SDK");
+    assert_layers("sdk", "sdk/docs/layers.md", "## Layers");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
             Ok(None)
         }
         language => Err(format!(
-            "no rule for this `{language}` block; see CONTRIBUTING.md#pages"
+            "no rule for this `{language}` block; see control/docs/writing-pages.md"
         )),
     }
 }
