@@ -101,15 +101,19 @@ fn the_top_level_is_fixed() {
     );
 }
 
-/// `cargo verify` runs the ignored tests of libraries and test binaries only.
+/// `cargo verify` runs only its own ignored tests, and those of libraries and test binaries.
 #[test]
-fn no_program_has_an_ignored_test() {
-    let programs = ["/src/bin/", "/packaging/src/", "/simulator/src/"];
+fn no_other_program_has_an_ignored_test() {
+    let programs = [
+        "examples/",
+        "sidecar/src/bin/",
+        "control/src/main.rs",
+        "control/packaging/src/",
+        "control/simulator/src/",
+    ];
     let never_run: Vec<String> = sources("rs")
         .into_iter()
-        .filter(|(path, _)| {
-            path.starts_with("examples/") || programs.iter().any(|part| path.contains(part))
-        })
+        .filter(|(path, _)| programs.iter().any(|start| path.starts_with(start)))
         .filter(|(_, text)| text.contains("#[ignore"))
         .map(|(path, _)| path)
         .collect();

@@ -34,9 +34,9 @@ pub(crate) enum Build {
     Release,
 }
 
-/// The arguments that select every test binary. Cargo's default leaves out the suites, which have
-/// `test = false`. The unit tests of programs are missing; `cargo test` runs them all.
-pub(crate) const ALL_BINARIES: &[&str] = &["--lib", "--test", "*"];
+/// The arguments that select the test binaries. Cargo's default would leave out the suites, which
+/// have `test = false`. Other programs than this one have no ignored tests, as a tidy test checks.
+pub(crate) const ALL_BINARIES: &[&str] = &["--lib", "--bin", "verify", "--test", "*"];
 
 /// Builds the programs, and returns a command that runs the tests of a filter expression, the
 /// ignored ones too.

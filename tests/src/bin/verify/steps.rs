@@ -1,4 +1,4 @@
-//! The steps of `cargo verify`, the cheap ones first. No build runs beside a test that depends on
+//! The steps of `cargo verify`, the cheap ones first. No step builds beside a test that depends on
 //! time.
 
 use std::process::Command;

@@ -22,7 +22,10 @@ const GROUPS: &[Group] = &[
         name: "plain",
         needs: "",
         build_minutes: 0,
-        steps: &[step("a", 5, &["a"]), step("b", 30, &["b", "a/shared.rs"])],
+        steps: &[
+            step("a", 5, &["a", "sdk"]),
+            step("b", 30, &["b", "a/shared.rs"]),
+        ],
     },
     Group {
         name: "built",
@@ -131,7 +134,7 @@ fn a_step_is_concerned_until_it_has_passed_after_the_change() {
     assert_eq!(checkout.run("--changed"), "d");
 
     checkout.pass(&["d"]);
-    checkout.commit("a/guide.md");
+    checkout.commit("sdk/README.md");
     assert_eq!(checkout.run("--changed"), "");
 
     checkout.commit("a/shared.rs");
