@@ -32,7 +32,7 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
     );
     let name = servers[at].name.clone();
     let ports = ports[at].clone();
-    if program == binaries::released(super::FORMAT_1) {
+    if program.starts_with(binaries::release(super::FORMAT_1).directory()) {
         downgrade(&dir.join(&name));
     }
     servers[at] = start(&name, program, dir, &ports);
