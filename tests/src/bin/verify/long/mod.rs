@@ -1,5 +1,5 @@
 //! `cargo verify long`: further builds, upgrades, peripheral clients, random seeds and soaks.
-//! Together they take a day, so they run in rotation.
+//! Together they take half a day, so they run in rotation.
 //!
 //! `steps` lists them in groups, and `runs` has the longer ones. `record` knows where each has last
 //! passed, and `changes` what has changed since. `rotation` chooses from that what `request` asks

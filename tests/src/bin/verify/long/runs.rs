@@ -147,7 +147,7 @@ pub(super) fn random() -> Outcome {
         nextest::LONG
     );
     let mut command = nextest::command(Build::Debug, &filter)?;
-    nextest::run(
+    nextest::run_whole(
         command
             .env(seed::VARIABLE, &drawn)
             .env("PROPTEST_RNG_SEED", &drawn),
