@@ -4,7 +4,7 @@ use bytes::Bytes;
 use callboard_cluster::acl::{Denial, MissingPermission, UnknownToken};
 use callboard_node::event::FireError;
 use callboard_node::health::check::HeartbeatError;
-use callboard_node::local_state::WriteError;
+use callboard_node::local_state::{LocalHeartbeatError, WriteError};
 use callboard_proto::acl::Fallback;
 use callboard_proto::api::decode::DecodeError;
 use callboard_proto::api::meta;
@@ -129,6 +129,15 @@ impl From<HeartbeatError> for Failure {
         match error {
             HeartbeatError::NotTtl(_) => Failure::Refused(error.to_string()),
             HeartbeatError::Cluster(error) => Failure::Cluster(error),
+        }
+    }
+}
+
+impl From<LocalHeartbeatError> for Failure {
+    fn from(error: LocalHeartbeatError) -> Failure {
+        match error {
+            LocalHeartbeatError::Refused(error) => error.into(),
+            LocalHeartbeatError::NotKept(error) => error.into(),
         }
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! | Task | Files |
 //! | --- | --- |
-//! | Take a client's write, also without a leader | `handle` |
+//! | Take a client's write, also without a leader | `handle`, `heartbeat` |
 //! | Record its effect on the entries | `local_write`, `effect`, `entries` |
 //! | Store the entries | `files`, a `journal` of `record`s, `full_disk` |
 //! | Bring the registry in line | `sync`, and `full_sync` for when unknown rows are removed |
@@ -25,6 +25,7 @@ mod files;
 mod full_disk;
 mod full_sync;
 mod handle;
+mod heartbeat;
 mod journal;
 mod local_write;
 mod record;
@@ -35,4 +36,5 @@ mod tests;
 
 pub use entry::Writer;
 pub use handle::{Answer, Folder, LocalState, WriteError, Written, is_final};
+pub use heartbeat::LocalHeartbeatError;
 pub use sync::run;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_cluster::acl::of_check;
-use callboard_node::health::check::{Heartbeat, HeartbeatError};
-use callboard_node::local_state::{Answer, is_final};
+use callboard_node::health::check::Heartbeat;
 use callboard_proto::acl::Level;
 use callboard_proto::acl::Resource;
 use callboard_proto::api::check::{CheckRequest, CheckUpdate};
@@ -231,28 +230,9 @@ async fn deliver(
         return Ok(reply::empty());
     }
 
-    // With a leader, its success or final error is the response. Without one, or after an error
-    // that may pass, the agent keeps the status itself.
-    let checks = call.api.checks.clone();
-    let sent = beat.clone();
-    let delivered = async move |answer: Answer| {
-        let result = checks.heartbeat(sent).await;
-        // The result counts only if `attempt` has not yet given up waiting for a leader.
-        answer.take().then_some(result)
-    };
-    match call.api.local.attempt(delivered).await {
-        Some(Err(HeartbeatError::Cluster(error))) if !is_final(&error) => {}
-        Some(result) => {
-            result?;
-            return Ok(reply::empty());
-        }
-        None => {}
-    }
-
-    // The registry gets the status as soon as there is a leader.
-    let registry = call.api.local.view();
-    let finding = call.api.checks.judge(&registry, &beat)?;
-    let command = finding.update((beat.node, beat.id));
-    call.api.local.keep(call.writer(), command).await?;
+    let local = &call.api.local;
+    local
+        .heartbeat(&call.api.checks, call.writer(), beat)
+        .await?;
     Ok(reply::empty())
 }
