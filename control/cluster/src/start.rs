@@ -31,6 +31,7 @@ use crate::handle::health_history::HealthHistory;
 use crate::handle::read_barrier::ReadBarriers;
 use crate::handle::{Cluster, Shared};
 use crate::identity::node_uuid;
+use crate::membership::cluster_id::IdFile;
 use crate::membership::recovery;
 use crate::membership::{
     bootstrap, cluster_id, coordinates, former_address, join, known_members, reconcile,
@@ -91,13 +92,9 @@ impl Cluster {
             // What this node announces about itself in gossip is set here, before any task joins
             // other members. An observer, which is a client agent without a copy of the registry,
             // stores no cluster id: it has no data that binds it to a cluster.
-            let id_file = options
-                .data_dir
-                .as_deref()
-                .filter(|_| !network.observer)
-                .map(cluster_id::path);
-            let stored_id = id_file.as_deref().map(cluster_id::stored);
-            if let Some(id) = stored_id.filter(|id| !id.is_empty()) {
+            let id_file = IdFile::of(options.data_dir.as_deref(), options.consensus.folder)
+                .filter(|_| !network.observer);
+            if let Some(id) = id_file.as_ref().and_then(IdFile::read) {
                 gossip.set_cluster(&id).await;
             }
             log.client

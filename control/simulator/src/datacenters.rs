@@ -88,6 +88,7 @@ fn start_datacenter(number: u8, network: &Arc<Network>, consensus: &Options) -> 
         size,
         consensus: consensus.clone(),
         datacenter: Some(number),
+        cleanup: false,
     });
     (1..=size)
         .map(|number| Node::start(number, &setup))

@@ -91,6 +91,12 @@ impl Disk {
             .for_each(|content| content.synced.clone_from(&content.now));
     }
 
+    /// Deletes all files.
+    pub(crate) fn wipe(&mut self) {
+        self.names.clear();
+        self.earlier_names.clear();
+    }
+
     /// The total length of the files.
     pub(crate) fn used(&self) -> usize {
         self.names

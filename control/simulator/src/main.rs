@@ -18,16 +18,20 @@ mod history;
 mod invariants;
 mod network;
 mod node;
+mod operator;
 mod recovery;
 mod scenario;
 mod scheduler;
 mod search;
+mod surroundings;
 mod system;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
+
+use crate::scenario::Scenario;
 
 /// Simulate clusters under faults
 #[derive(Parser)]
@@ -44,6 +48,9 @@ struct Arguments {
     /// First of the seeds
     #[arg(long, default_value_t = 1)]
     first: u64,
+    /// Run only this scenario [default: the seed chooses one]
+    #[arg(long)]
+    scenario: Option<Scenario>,
     /// Switch a known bug on and search for it; `all` takes one after the other
     #[cfg(feature = "bugs")]
     #[arg(long)]
@@ -67,7 +74,7 @@ fn main() -> Result<ExitCode> {
         }
     }
     match arguments.seed {
-        Some(seed) => scenario::run(seed, arguments.log),
-        None => search::expect_no_finding(&seeds),
+        Some(seed) => scenario::run(seed, arguments.scenario, arguments.log),
+        None => search::expect_no_finding(&seeds, arguments.scenario),
     }
 }

@@ -40,24 +40,57 @@ pub(crate) struct Network {
 pub(crate) struct Links {
     /// The cut links, as source and destination.
     pub(crate) cut: BTreeSet<(IpAddr, IpAddr)>,
+    /// The links on which a firewall drops datagrams.
+    pub(crate) udp_closed: BTreeSet<(IpAddr, IpAddr)>,
+    /// The links on which a firewall drops the connections that the source has opened.
+    pub(crate) tcp_closed: BTreeSet<(IpAddr, IpAddr)>,
+    /// Whether connections hang on a cut link. Otherwise they break after a while.
+    pub(crate) hangs: bool,
     /// The share of lost packets.
     pub(crate) loss: f64,
     /// The maximum extra latency of a packet, in milliseconds.
     pub(crate) delay: u64,
 }
 
+impl Links {
+    /// Whether each of two hosts can open connections to the other.
+    pub(crate) fn connect(&self, one: IpAddr, other: IpAddr) -> bool {
+        [(one, other), (other, one)]
+            .iter()
+            .all(|link| !self.cut.contains(link) && !self.tcp_closed.contains(link))
+    }
+
+    fn drops(&self, link: (IpAddr, IpAddr), packet: Packet) -> bool {
+        let is_closed = match packet {
+            Packet::Datagram => self.udp_closed.contains(&link),
+            Packet::FromCaller => self.tcp_closed.contains(&link),
+            Packet::ToCaller => self.tcp_closed.contains(&(link.1, link.0)),
+        };
+        is_closed || self.cut.contains(&link)
+    }
+}
+
+/// What a firewall tells apart.
+#[derive(Clone, Copy)]
+enum Packet {
+    Datagram,
+    /// A part of a connection, from the host that has opened it.
+    FromCaller,
+    ToCaller,
+}
+
 impl Network {
     /// Takes the time of one packet, and returns whether it arrives.
-    async fn carries(&self, link: (IpAddr, IpAddr)) -> bool {
+    async fn carries(&self, link: (IpAddr, IpAddr), packet: Packet) -> bool {
         let delay = millis(1..3 + self.links.lock().delay);
         sleep(delay).await;
         let links = self.links.lock();
-        !links.cut.contains(&link) && fastrand::f64() >= links.loss
+        !links.drops(link, packet) && fastrand::f64() >= links.loss
     }
 
-    async fn deliver(&self, link: (IpAddr, IpAddr)) -> io::Result<()> {
-        while !self.carries(link).await {
-            if fastrand::u8(..8) == 0 {
+    async fn deliver(&self, link: (IpAddr, IpAddr), packet: Packet) -> io::Result<()> {
+        while !self.carries(link, packet).await {
+            if !self.links.lock().hangs && fastrand::u8(..8) == 0 {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             sleep(RETRANSMIT).await;
@@ -69,13 +102,14 @@ impl Network {
     async fn pump(
         &self,
         link: (IpAddr, IpAddr),
+        packet: Packet,
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
         let mut bytes = vec![0; WINDOW];
         loop {
             let length = from.read(&mut bytes).await?;
-            self.deliver(link).await?;
+            self.deliver(link, packet).await?;
             if length == 0 {
                 return to.shutdown().await;
             }
@@ -123,8 +157,8 @@ impl Dialer for Interface {
             // The handshake takes one round trip.
             let out = (ip, to.ip());
             let back = (to.ip(), ip);
-            network.deliver(out).await?;
-            network.deliver(back).await?;
+            network.deliver(out, Packet::FromCaller).await?;
+            network.deliver(back, Packet::ToCaller).await?;
             let listener = network.listeners.lock().get(&to).cloned();
             let listener = listener
                 .filter(|(_, other_dead)| !other_dead.is_cancelled() && !dead.is_cancelled());
@@ -143,8 +177,8 @@ impl Dialer for Interface {
                 let far = split(far);
                 let both = async {
                     tokio::try_join!(
-                        network.pump(out, near.0, far.1),
-                        network.pump(back, far.0, near.1)
+                        network.pump(out, Packet::FromCaller, near.0, far.1),
+                        network.pump(back, Packet::ToCaller, far.0, near.1)
                     )
                 };
                 tokio::select! {
@@ -196,7 +230,7 @@ impl Datagrams for Socket<Vec<u8>> {
         let bytes = datagram.to_vec();
         tokio::spawn(async move {
             if !dead.is_cancelled()
-                && network.carries((ip, to.ip())).await
+                && network.carries((ip, to.ip()), Packet::Datagram).await
                 && let Some((receiver, _)) = network.receivers.lock().get(&to)
             {
                 // A datagram to a closed socket is lost.

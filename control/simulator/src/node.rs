@@ -1,4 +1,4 @@
-//! A simulated host: starts a server, and starts it again when it has died.
+//! A simulated host: starts a server or a client agent, and starts it again when it has died.
 //!
 //! From its death on, a process reaches neither disk nor network nor clients; its tasks are then
 //! shut down.
@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::acl::{Acl, AclSettings, SharedTokens};
+use callboard_cluster::acl::SharedTokens;
+use callboard_cluster::identity::Identity;
 use callboard_cluster::links::{LinkOptions, Links};
 use callboard_cluster::{
     self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring,
@@ -18,6 +19,7 @@ use callboard_node::connect::{Authority, AuthorityOptions};
 use callboard_node::datacenters::replication::Replication;
 use callboard_node::health::check::{self, CheckSettings, Checks};
 use callboard_node::health::session::{self, SessionSettings, Sessions};
+use callboard_node::local_state::{self, LocalState};
 use callboard_proto::NodeName;
 use callboard_proto::config_entry::Action;
 use callboard_registry::{AutopilotSettings, Topic};
@@ -31,6 +33,7 @@ use crate::disk::{Disk, Mount};
 use crate::history::{KEYS, value};
 use crate::network::{Interface, Network};
 use crate::scheduler;
+use crate::surroundings::{self, PermitAll, no_access_control};
 
 /// How long a cluster without faults may take to serve at every server.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
@@ -44,10 +47,20 @@ pub(crate) struct Setup {
     pub(crate) consensus: Options,
     /// 1 or 2 in a run with two datacenters, of which the first begins as the primary.
     pub(crate) datacenter: Option<u8>,
+    /// Whether autopilot removes a failed server once another has replaced it.
+    pub(crate) cleanup: bool,
+}
+
+/// The configuration of one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    /// `None` for a client agent.
+    pub(crate) bootstrap: Option<BootstrapMode>,
+    pub(crate) retry_join: Vec<String>,
 }
 
 impl Setup {
-    fn ip(&self, number: u8) -> IpAddr {
+    pub(crate) fn ip(&self, number: u8) -> IpAddr {
         ip(self.datacenter.unwrap_or(1), number)
     }
 }
@@ -55,6 +68,7 @@ impl Setup {
 pub(crate) struct Node {
     pub(crate) name: NodeName,
     pub(crate) ip: IpAddr,
+    pub(crate) settings: Mutex<Settings>,
     pub(crate) disk: Arc<Mutex<Disk>>,
     /// The outage that follows the next death of the process.
     pub(crate) outage: Mutex<Outage>,
@@ -82,9 +96,11 @@ pub(crate) enum Effect {
     Damage,
 }
 
-/// A running server.
+/// A running node.
 pub(crate) struct Process {
     pub(crate) cluster: Cluster,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) local: LocalState,
     pub(crate) sessions: Sessions,
     pub(crate) checks: Checks,
     pub(crate) replication: Option<Replication>,
@@ -98,17 +114,29 @@ fn ip(datacenter: u8, number: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, (datacenter - 1) * 100 + number])
 }
 
-fn no_access_control() -> Arc<Acl> {
-    Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"))
-}
-
 impl Node {
+    /// Starts one of the `setup.size` servers that form a cluster together.
     pub(crate) fn start(number: u8, setup: &Arc<Setup>) -> Arc<Node> {
+        let bootstrap = if setup.size == 1 {
+            BootstrapMode::Alone
+        } else {
+            BootstrapMode::Expect(setup.size.into())
+        };
+        let others = (1..=setup.size).filter(|other| *other != number);
+        let settings = Settings {
+            bootstrap: Some(bootstrap),
+            retry_join: others.map(|other| setup.ip(other).to_string()).collect(),
+        };
+        Node::start_with(number, setup, settings)
+    }
+
+    pub(crate) fn start_with(number: u8, setup: &Arc<Setup>, settings: Settings) -> Arc<Node> {
         let name = NodeName::parse(&format!("s{number}")).expect("it is a name");
         let (disk, outage, switched_off, process) = Default::default();
         let node = Arc::new(Node {
             name,
             ip: setup.ip(number),
+            settings: Mutex::new(settings),
             disk,
             outage,
             switched_off,
@@ -122,7 +150,15 @@ impl Node {
         node
     }
 
-    /// The server, if it runs.
+    /// Kills the node, and keeps it from starting again.
+    pub(crate) fn switch_off(&self) {
+        self.switched_off.send_replace(true);
+        if let Some(process) = self.process() {
+            process.dead.cancel();
+        }
+    }
+
+    /// The node, if it runs.
     pub(crate) fn process(&self) -> Option<Arc<Process>> {
         self.process
             .lock()
@@ -192,23 +228,12 @@ impl Node {
         rpc.serve(RpcHandlers {
             checks: Some(Arc::new(checks.clone())),
             sessions: Some(Arc::new(sessions.clone())),
+            access_control: Some(Arc::new(PermitAll)),
             ..RpcHandlers::default()
         });
         tokio::spawn(check::watch(checks.clone(), dead.clone()));
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
-
-        let others = (1..=setup.size)
-            .map(|number| setup.ip(number))
-            .filter(|ip| *ip != self.ip)
-            .map(|ip| ip.to_string())
-            .collect();
-        tokio::spawn(retry_join(
-            cluster.clone(),
-            others,
-            Duration::from_secs(1),
-            None,
-            dead.clone(),
-        ));
+        let (identity, local) = self.take_part(&cluster, dead).await;
 
         // The datacenters have the numbers 1 and 2, so `3 - own` is the other one.
         let replication = setup
@@ -217,6 +242,8 @@ impl Node {
 
         let process = Arc::new(Process {
             cluster: cluster.clone(),
+            identity,
+            local,
             sessions,
             replication,
             dead: dead.clone(),
@@ -244,6 +271,35 @@ impl Node {
             .unwrap_or_default();
         tokio::spawn(async move { cluster.shutdown().await });
         reason
+    }
+
+    /// Joins the cluster, and keeps this node and what is registered with it in the catalog.
+    async fn take_part(
+        &self,
+        cluster: &Cluster,
+        dead: &CancellationToken,
+    ) -> (Arc<Identity>, LocalState) {
+        let identity = Arc::new(surroundings::identity(cluster, &self.name, self.ip));
+        let local = LocalState::open(cluster.clone(), no_access_control(), identity.clone(), None);
+        let local = local.await.expect("it has no files");
+        tokio::spawn(local_state::run(local.clone(), dead.clone()));
+        cluster.follow_servers();
+
+        let leader = cluster.clone();
+        let stop = dead.clone();
+        let own = identity.clone();
+        tokio::spawn(async move {
+            let register = |term| surroundings::register_leader(term, own.clone());
+            leader.while_leader(stop, register).await;
+        });
+
+        let addresses = self.settings.lock().retry_join.clone();
+        if !addresses.is_empty() {
+            let interval = Duration::from_secs(1);
+            let joining = retry_join(cluster.clone(), addresses, interval, None, dead.clone());
+            tokio::spawn(joining);
+        }
+        (identity, local)
     }
 
     /// Starts the link to the other datacenter, and replication.
@@ -312,6 +368,8 @@ impl Node {
             ip: self.ip,
             dead: dead.clone(),
         };
+        let settings = self.settings.lock().clone();
+        let is_server = settings.bootstrap.is_some();
         let network = cluster::Network {
             rpc: interface.listen(8300),
             gossip: GossipSockets {
@@ -327,8 +385,8 @@ impl Node {
             node_id: None,
             datacenter: format!("dc{}", setup.datacenter.unwrap_or(1)),
             wan_port: 8302,
-            server: true,
-            observer: false,
+            server: is_server,
+            observer: !is_server,
             gossip_options: GossipOptions {
                 failed_retention: Duration::from_secs(3600),
                 coordinates: false,
@@ -343,23 +401,18 @@ impl Node {
         ClusterOptions {
             data_dir: None,
             consensus: Options {
-                folder: Some(Arc::new(mount)),
+                folder: is_server.then(|| Arc::new(mount) as _),
                 ..setup.consensus.clone()
             },
             // One thread for everything keeps a run reproducible.
             consensus_runtime: tokio::runtime::Handle::current(),
-            bootstrap: if setup.size == 1 {
-                BootstrapMode::Alone
-            } else {
-                BootstrapMode::Expect(setup.size.into())
-            },
+            bootstrap: settings.bootstrap.unwrap_or(BootstrapMode::Join),
             network,
             leader_wait: Duration::from_secs(7),
             raft_multiplier: 1,
             tokens: SharedTokens::default(),
             autopilot: AutopilotSettings {
-                // A server that a fault keeps down must not lose its vote for that.
-                cleanup: false,
+                cleanup: setup.cleanup,
                 stabilization,
                 ..AutopilotSettings::default()
             },

@@ -56,7 +56,7 @@ pub(crate) async fn lose_cluster(nodes: &[Arc<Node>], faults: &Faults) -> Vec<Ar
     nodes
 }
 
-fn address(node: &Node) -> String {
+pub(crate) fn address(node: &Node) -> String {
     format!("{}:8300", node.ip)
 }
 

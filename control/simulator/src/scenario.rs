@@ -19,16 +19,39 @@ use crate::history::KEYS;
 use crate::invariants::{Invariants, checkpoint};
 use crate::node::{Node, Process, Setup, until_all};
 use crate::system::{self, elapsed, millis};
-use crate::{datacenters, heartbeats, recovery, scheduler};
+use crate::{datacenters, heartbeats, operator, recovery, scheduler};
 
 /// The number of faults in a run.
 const FAULTS: usize = 10;
 /// The real time after which a run counts as an endless loop.
 const RUN_MAX: Duration = Duration::from_secs(600);
 
+/// What a run does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Scenario {
+    /// Short faults under load, which then end
+    Faults,
+    /// The same with two linked datacenters
+    Datacenters,
+    /// Faults that last, and an operator who changes the servers
+    Operator,
+}
+
+impl Scenario {
+    fn of(seed: u64) -> Scenario {
+        if seed.is_multiple_of(8) {
+            Scenario::Datacenters
+        } else {
+            Scenario::Faults
+        }
+    }
+}
+
 /// Runs the simulation of one seed, and exits the process with 0, or with 1 if a check fails. `log`
-/// is a `tracing` filter; without one, nothing is logged.
-pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
+/// is a `tracing` filter; without one, nothing is logged. Without `kind`, the seed chooses it.
+pub(crate) fn run(seed: u64, kind: Option<Scenario>, log: Option<String>) -> Result<ExitCode> {
+    let kind = kind.unwrap_or_else(|| Scenario::of(seed));
+
     // Any panic is a finding, also one that a task of the node would catch.
     std::panic::set_hook(Box::new(|panic| {
         let place = panic
@@ -61,7 +84,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
             }
 
             let invariants = Arc::new(Mutex::new(Invariants::default()));
-            let answers = scheduler::run(scenario(seed, &invariants), || invariants.lock().check());
+            let answers = scheduler::run(scenario(kind, &invariants), || invariants.lock().check());
             println!(
                 "no finding in {} steps, {answers} responses and {:?}",
                 invariants.lock().steps,
@@ -75,9 +98,9 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
     anyhow::bail!("the run does not end")
 }
 
-/// Chooses a cluster by the seed, and takes it through faults and sometimes a recovery. Every
-/// eighth seed runs two datacenters instead. Returns the number of responses that clients got.
-async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
+/// Chooses a cluster by the seed, and takes it through faults and sometimes a recovery. Returns
+/// the number of responses that clients got.
+async fn scenario(kind: Scenario, invariants: &Arc<Mutex<Invariants>>) -> usize {
     // Small limits, so that a short run fills segments, reads from the disk, purges, and sends
     // checkpoints.
     let consensus = Options {
@@ -86,8 +109,10 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
         tail_entries_max: fastrand::usize(..30),
         ..Options::default()
     };
-    if seed.is_multiple_of(8) {
-        return datacenters::scenario(&consensus, invariants).await;
+    match kind {
+        Scenario::Datacenters => return datacenters::scenario(&consensus, invariants).await,
+        Scenario::Operator => return operator::scenario(consensus, invariants).await,
+        Scenario::Faults => {}
     }
 
     let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
@@ -96,6 +121,8 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
         size,
         consensus,
         datacenter: None,
+        // A server that a fault keeps down must not lose its vote for that.
+        cleanup: false,
     });
     let nodes: Vec<Arc<Node>> = (1..=size)
         .map(|number| Node::start(number, &setup))
@@ -188,7 +215,7 @@ async fn endure(
     }
     info!("the faults end");
     faults.heal();
-    let operator = tokio::spawn(faults.restart_removed());
+    let restarts = tokio::spawn(faults.restart_removed());
     clients.stop.cancel();
     load.join_all().await;
 
@@ -215,7 +242,7 @@ async fn endure(
         is_whole,
     )
     .await;
-    operator.abort();
+    restarts.abort();
 
     let state = |at: &Process| checkpoint(&at.cluster.registry());
     let is_equal = async |at: &Process| {

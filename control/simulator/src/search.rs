@@ -8,14 +8,24 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
+use clap::ValueEnum as _;
 use parking_lot::Mutex;
+
+use crate::scenario::Scenario;
 
 /// The number of findings after which a search ends.
 const FINDINGS_MAX: usize = 10;
 
-pub(crate) fn expect_no_finding(seeds: &Range<u64>) -> Result<ExitCode> {
+pub(crate) fn expect_no_finding(
+    seeds: &Range<u64>,
+    scenario: Option<Scenario>,
+) -> Result<ExitCode> {
+    let scenario = scenario.and_then(|scenario| scenario.to_possible_value());
+    let flag = scenario.map(|scenario| format!("--scenario={}", scenario.get_name()));
+
     let begun = Instant::now();
-    let findings = search(seeds, &[], FINDINGS_MAX)?;
+    let findings = search(seeds, flag.as_deref().as_slice(), FINDINGS_MAX)?;
+    let flag = flag.map(|flag| format!(" {flag}")).unwrap_or_default();
     let profile = if cfg!(debug_assertions) {
         ""
     } else {
@@ -24,7 +34,8 @@ pub(crate) fn expect_no_finding(seeds: &Range<u64>) -> Result<ExitCode> {
     for (seed, finding) in &findings {
         println!("seed {seed}: {finding}");
         println!(
-            "  replay: cargo run{profile} --bin simulate -- --seed {seed} --log info,openraft=off"
+            "  replay: cargo run{profile} --bin simulate -- --seed {seed}{flag} --log \
+             info,openraft=off"
         );
     }
     if !findings.is_empty() {

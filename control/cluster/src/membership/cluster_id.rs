@@ -5,9 +5,12 @@
 //! node belongs. A cluster that release 0.3.0 started gets its id from the first leader of a later
 //! release.
 
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_consensus::folder::{Cursor, Folder};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -34,23 +37,49 @@ impl Cluster {
     }
 }
 
-/// The path of the file.
-pub(crate) fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join(FILE)
+/// Where the id is stored.
+pub(crate) enum IdFile {
+    InDataDir(PathBuf),
+    Simulated(Arc<dyn Folder>),
 }
 
-/// The stored id; empty if there is none, or if the file is damaged: the leader then states it
-/// again.
-pub(crate) fn stored(path: &Path) -> String {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    uuid::Uuid::parse_str(text.trim())
-        .map(|id| id.to_string())
-        .unwrap_or_default()
+impl IdFile {
+    /// `None` for a node that stores nothing.
+    pub(crate) fn of(
+        data_dir: Option<&Path>,
+        simulated: Option<Arc<dyn Folder>>,
+    ) -> Option<IdFile> {
+        let in_data_dir = data_dir.map(|data_dir| IdFile::InDataDir(data_dir.join(FILE)));
+        simulated.map(IdFile::Simulated).or(in_data_dir)
+    }
+
+    /// The stored id. `None` also if the file is damaged: the leader then states it again.
+    pub(crate) fn read(&self) -> Option<String> {
+        let text = match self {
+            IdFile::InDataDir(path) => std::fs::read_to_string(path),
+            IdFile::Simulated(folder) => folder
+                .open(FILE)
+                .and_then(|file| io::read_to_string(Cursor { file, offset: 0 })),
+        };
+        let id = uuid::Uuid::parse_str(text.ok()?.trim()).ok()?;
+        Some(id.to_string())
+    }
+
+    async fn write(&self, id: String) -> io::Result<()> {
+        match self {
+            IdFile::InDataDir(path) => private_files::replace_aside(path, id.into_bytes()).await,
+            IdFile::Simulated(folder) => {
+                let file = folder.create(FILE)?;
+                file.write_at(0, id.as_bytes())?;
+                file.sync().and_then(|()| folder.sync())
+            }
+        }
+    }
 }
 
-/// Keeps this node's cluster id equal to that of the leader, and stores it at `path`, until
+/// Keeps this node's cluster id equal to that of the leader, and stores it in `file`, until
 /// stopped. By this id, servers of different clusters refuse each other. The first leader makes it.
-pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: CancellationToken) {
+pub(crate) async fn run(cluster: Cluster, file: Option<IdFile>, stop: CancellationToken) {
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
     let mut pause = INTERVAL_MIN;
     loop {
@@ -63,11 +92,11 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
                 "this node belongs to a cluster"
             );
             cluster.gossip.set_cluster(&id).await;
-            if let Some(path) = &path
-                && let Err(error) = private_files::replace_aside(path, id.into_bytes()).await
+            if let Some(file) = &file
+                && let Err(error) = file.write(id).await
             {
                 warn!(
-                    path = %path.display(),
+                    file = FILE,
                     error = &error as &dyn std::error::Error,
                     "storing the cluster id failed"
                 );
@@ -118,12 +147,13 @@ mod tests {
     #[test]
     fn a_damaged_file_counts_as_none() {
         let folder = tempfile::tempdir().unwrap();
-        let path = path(folder.path());
-        assert_eq!(stored(&path), "");
+        let path = folder.path().join(FILE);
+        let file = IdFile::of(Some(folder.path()), None).unwrap();
+        assert_eq!(file.read(), None);
         let id = uuid::Uuid::new_v4().to_string();
         private_files::replace(&path, id.as_bytes()).unwrap();
-        assert_eq!(stored(&path), id);
+        assert_eq!(file.read().as_ref(), Some(&id));
         std::fs::write(&path, &id[..7]).unwrap();
-        assert_eq!(stored(&path), "");
+        assert_eq!(file.read(), None);
     }
 }

@@ -1,0 +1,183 @@
+//! The things that happen to a site, each with the repair that the manual has for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_cluster::BootstrapMode;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tracing::info;
+
+use super::cuts;
+use super::expectations::Expect;
+use super::site::Site;
+use crate::invariants::Invariants;
+use crate::node::Node;
+use crate::recovery;
+use crate::system::millis;
+
+/// How long the operator waits for the response to a command.
+const COMMAND_MAX: Duration = Duration::from_secs(30);
+/// The time in which servers that have started find each other, and begin a cluster if they may.
+const START_MAX: Duration = Duration::from_secs(8);
+const SERVERS_MAX: usize = 6;
+
+/// Runs a random episode and begins its repair. Returns its story.
+pub(super) async fn run(
+    site: &Site,
+    expect: &Expect<'_>,
+    invariants: &Mutex<Invariants>,
+) -> String {
+    let story = match fastrand::u8(..12) {
+        0..=4 => lasting_cut(site, expect).await,
+        5 | 6 => removal(site, expect).await,
+        7 | 8 => {
+            // A wiped server has another history, so registries are not compared.
+            invariants.lock().observe(&[]);
+            wipe(site, expect).await
+        }
+        9 if site.servers().len() < SERVERS_MAX => {
+            let settings = site.running()[0].settings.lock().clone();
+            // It is often a copy of another server's configuration, with `bootstrap` or not.
+            site.add(site.settings(settings.bootstrap.expect("it is a server")));
+            tell("a server is added".to_owned())
+        }
+        9 | 10 => replace_one(site).await,
+        _ => {
+            site.retire(&site.servers()).await;
+            site.start_cluster();
+            tell("all servers are replaced".to_owned())
+        }
+    };
+    site.restore();
+    story
+}
+
+fn tell(story: String) -> String {
+    info!(story);
+    story
+}
+
+/// Kills a server half of the time, and returns the beginning of a story. The next fault may come
+/// before any other server has noticed.
+async fn maybe_kill(site: &Site) -> String {
+    if fastrand::bool() {
+        return String::new();
+    }
+    let server = &site.running()[0];
+    server.switch_off();
+    sleep(millis(if fastrand::bool() { 0..200 } else { 2000..8000 })).await;
+    format!("{} is dead; ", server.name)
+}
+
+async fn lasting_cut(site: &Site, expect: &Expect<'_>) -> String {
+    let before = maybe_kill(site).await;
+    let story = tell(format!("{before}{}", cuts::cut(site)));
+    expect.service_goes_on(&story).await;
+    story
+}
+
+/// One or two servers leave at once, or the operator removes them. The cluster has accepted writes
+/// before, so whatever it lets the operator do must not stop them.
+async fn removal(site: &Site, expect: &Expect<'_>) -> String {
+    let before = maybe_kill(site).await;
+    expect.a_write(&before).await;
+
+    let running = site.running();
+    let chosen = &running[..fastrand::usize(1..=2)];
+    let through = fastrand::bool().then(|| &running[fastrand::usize(..running.len())]);
+    let names: Vec<&str> = chosen.iter().map(|server| server.name.as_str()).collect();
+    let how = if through.is_some() {
+        "removed"
+    } else {
+        "leaving"
+    };
+    let story = tell(format!("{before}{names:?} are {how}"));
+
+    join_all(chosen.iter().map(|server| remove(server, through))).await;
+    expect.a_write(&story).await;
+    story
+}
+
+/// Runs `leave` at a server, or `remove-peer` at another. The server is stopped if that succeeds.
+async fn remove(server: &Node, through: Option<&Arc<Node>>) {
+    let Some(own) = server.process() else { return };
+    let done = match through.and_then(|through| through.process()) {
+        Some(at) => {
+            let removal = at.cluster.remove_server(own.cluster.node_id());
+            at.answer(COMMAND_MAX, removal).await
+        }
+        None => {
+            let leave = async { anyhow::Ok(own.cluster.leave().await) };
+            own.answer(COMMAND_MAX, leave).await
+        }
+    };
+    if done.is_some() {
+        server.switch_off();
+    }
+}
+
+/// Some servers return without their data.
+async fn wipe(site: &Site, expect: &Expect<'_>) -> String {
+    let mut servers = site.running();
+    if fastrand::bool() {
+        servers.sort_by_key(|it| it.settings.lock().bootstrap != Some(BootstrapMode::Alone));
+    }
+    let count = if fastrand::bool() {
+        1
+    } else {
+        fastrand::usize(1..servers.len())
+    };
+    let (wiped, intact) = servers.split_at(count);
+    let names: Vec<&str> = wiped.iter().map(|server| server.name.as_str()).collect();
+    let story = tell(format!("{names:?} of {} return empty", servers.len()));
+
+    restart_empty(site, wiped).await;
+    sleep(START_MAX).await;
+
+    // A server with `bootstrap` and without `retry_join` has no one to ask.
+    if wiped
+        .iter()
+        .any(|it| it.settings.lock().retry_join.is_empty())
+    {
+        expect.one_cluster(&format!("{story}, one without retry_join"));
+        for server in wiped {
+            *server.settings.lock() = site.settings(BootstrapMode::Join);
+        }
+        restart_empty(site, wiped).await;
+    }
+    expect.one_cluster(&story);
+
+    if intact.len() <= servers.len() / 2 {
+        recover(site, intact).await;
+    }
+    story
+}
+
+async fn restart_empty(site: &Site, servers: &[Arc<Node>]) {
+    site.stop(servers).await;
+    for server in servers {
+        server.disk.lock().wipe();
+    }
+    site.restore();
+}
+
+/// Makes the remaining servers a cluster, by `peers.json`.
+async fn recover(site: &Site, remaining: &[Arc<Node>]) {
+    site.stop(remaining).await;
+    let addresses: Vec<String> = remaining.iter().map(|it| recovery::address(it)).collect();
+    let file = format!("{addresses:?}");
+    for server in remaining {
+        server.disk.lock().put("raft/peers.json", file.as_bytes());
+    }
+}
+
+/// A server never returns, and a new one takes its place.
+async fn replace_one(site: &Site) -> String {
+    let old = site.running().swap_remove(0);
+    let story = tell(format!("{} is replaced", old.name));
+    site.retire(std::slice::from_ref(&old)).await;
+    site.add(site.settings(BootstrapMode::Join));
+    story
+}
