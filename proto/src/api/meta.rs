@@ -9,6 +9,9 @@ use crate::index::Index;
 pub const INDEX: &str = "x-consul-index";
 /// Whether the responding server knows a leader.
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
+/// In every response of a server that has had no leader for longer than an election takes. Consul
+/// does not have it.
+pub const NO_LEADER: &str = "x-callboard-no-leader";
 /// How long ago the responding server heard from the leader, in milliseconds.
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
 /// The effective consistency of the response.

@@ -624,9 +624,18 @@ impl Reconciler {
 
     async fn put(&self, target: &str, body: Bytes) -> Result<ApiResponse, Error> {
         let transport = &self.api.transport;
-        let response = transport
-            .send(&Method::PUT, target, &body, Idempotency::Safe, self.timeout)
-            .await?;
+        let send = || transport.send(&Method::PUT, target, &body, Idempotency::Safe, self.timeout);
+        let mut response = send().await?;
+
+        // If the other servers have a leader, it would let the TTL expire.
+        if response.is_from_cut_off_server() && transport.move_to_server_with_leader().await {
+            info!(
+                instance = self.state.instance(),
+                server = response.server,
+                "server has no leader; moving to one that has"
+            );
+            response = send().await?;
+        }
 
         let path = target.split('?').next().unwrap_or(target);
         response.success(&format!("PUT {path}"))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_proto::api::meta::KNOWN_LEADER;
+use callboard_proto::api::meta::{KNOWN_LEADER, NO_LEADER};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use crate::error::{Cause, Error};
@@ -52,6 +52,12 @@ impl ApiResponse {
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
+    }
+
+    /// Returns whether the server says that it is cut off from the majority. What it has accepted
+    /// for its own node does not reach the catalog meanwhile.
+    pub(crate) fn is_from_cut_off_server(&self) -> bool {
+        self.headers.contains_key(NO_LEADER)
     }
 }
 
@@ -147,15 +153,16 @@ impl<'a> ApiRequest<'a> {
 
     /// Returns whether a response says that its server has no leader.
     pub(super) fn finds_no_leader(&self, status: StatusCode, headers: &HeaderMap) -> bool {
-        let says_no_leader = headers
-            .get(KNOWN_LEADER)
-            .is_some_and(|value| value == "false");
+        let says_no_leader = headers.contains_key(NO_LEADER)
+            || headers
+                .get(KNOWN_LEADER)
+                .is_some_and(|value| value == "false");
         if !says_no_leader {
             return false;
         }
 
-        // Consul also says so in errors, and on routes that an agent serves itself. There it means
-        // nothing.
+        // Consul also says so in errors, where it means nothing. And the routes that an agent serves
+        // itself are about its own node, for which no other server can respond.
         let is_missing_key = status == StatusCode::NOT_FOUND && self.target.starts_with("/v1/kv/");
         let is_served_by_agent =
             self.target.starts_with("/v1/agent/") || self.target.starts_with("/v1/event/");

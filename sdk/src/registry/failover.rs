@@ -86,6 +86,32 @@ impl Transport {
         self.send_with_client_token(request).await
     }
 
+    /// Prefers another server to the present one, if that other has a leader. Returns whether there
+    /// is one.
+    ///
+    /// An instance belongs to the node of its server. So it moves only when that helps, and stays
+    /// through an outage of the whole cluster.
+    pub(crate) async fn move_to_server_with_leader(&self) -> bool {
+        let order = self.servers.order();
+        let Some((present, others)) = order.split_first() else {
+            return false;
+        };
+
+        let request = ApiRequest::get("/v1/status/leader", RequestKind::Other, BETTER_RESPONSE_MAX);
+        for server in others {
+            // A server that fails has been ranked last.
+            let Ok(response) = self.send_to(server, request).await else {
+                continue;
+            };
+            if names_leader(&response) {
+                self.servers.leaderless(present);
+                return true;
+            }
+            self.servers.leaderless(server);
+        }
+        false
+    }
+
     /// Sends a request, and again if it was refused and the token has been replaced meanwhile.
     async fn send_with_client_token(&self, request: ApiRequest<'_>) -> Result<ApiResponse, Error> {
         loop {
@@ -285,6 +311,11 @@ impl Transport {
             .round_trip(&self.http1_pool, server.id, server, request)
             .await
     }
+}
+
+/// Returns whether a response of `/v1/status/leader` has an address.
+fn names_leader(response: &ApiResponse) -> bool {
+    serde_json::from_slice::<String>(&response.body).is_ok_and(|leader| !leader.is_empty())
 }
 
 /// Returns whether there is a response, and it is not a 5xx.
