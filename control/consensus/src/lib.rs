@@ -43,7 +43,8 @@
 //! | `compaction` | frees the space of the log at a start |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | publishes the status to subscribers |
-//! | `quorum` | whether a leader is in contact with a quorum |
+//! | `quorum` | whether a leader is in contact with a quorum, and its silence without one |
+//! | `responses` | which members have responded lately |
 //! | `maintenance` | the background task: publishes the status, takes checkpoints, purges the log |
 //! | [`transport`], `network`, `checkpoint_transfer` | messages and checkpoints between nodes, as bytes |
 //! | `codec`, `messages` | the encoding of those messages, which all releases share |
@@ -85,6 +86,7 @@ mod published_status;
 mod quorum;
 pub mod raft;
 mod recover;
+mod responses;
 mod start;
 mod state;
 mod status;

@@ -22,7 +22,7 @@ use crate::engine_slot::EngineSlot;
 use crate::error::Error;
 use crate::options::Options;
 use crate::published_status::PublishedStatus;
-use crate::quorum::{QuorumContact, leads_others};
+use crate::quorum::{QuorumContact, Silence, leads_others};
 use crate::state::Applied;
 use crate::status::{Role, Status};
 use crate::timers::{self, QuietUntil};
@@ -78,6 +78,7 @@ pub(crate) struct Maintenance {
     pub(crate) engine: Arc<EngineSlot>,
     pub(crate) abstention: Arc<Abstention>,
     pub(crate) quiet: QuietUntil,
+    pub(crate) silence: Silence,
     pub(crate) checkpointer: Checkpointer,
     pub(crate) options: Arc<Options>,
     pub(crate) checkpoints: Arc<CheckpointStore>,
@@ -193,9 +194,12 @@ impl Maintenance {
                 (Status::read(&metrics), leads_others(&metrics))
             };
             // The engine still reports a leader that has lost its quorum; the status must not.
-            if quorum.is_lost(leads, Instant::now()) && status.role == Role::Leader {
+            let now = Instant::now();
+            let is_lost = quorum.is_lost(leads, now) && status.role == Role::Leader;
+            if is_lost {
                 status = status.without_quorum();
             }
+            self.silence.set_lost(is_lost, now);
             status.checkpoint_failure.clone_from(&progress.failure);
 
             self.report(&status);

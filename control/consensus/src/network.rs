@@ -14,11 +14,14 @@ use openraft::raft::{
 use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use crate::checkpoint::{Checkpoint, CheckpointReader, Snapshot};
 use crate::codec::{decode, encode};
 use crate::log::LogStore;
 use crate::messages::{AppendResponse, VoteRequest};
+use crate::quorum::Silence;
+use crate::responses::Responses;
 use crate::status::Peer;
 use crate::transport::{Rpc, Transport, Unreachable};
 use crate::types::{Types, Vote};
@@ -31,6 +34,8 @@ pub(crate) struct Network {
     /// interval, which a busy disk exceeds.
     pub(crate) append_max: Duration,
     pub(crate) log: LogStore,
+    pub(crate) responses: Responses,
+    pub(crate) silence: Silence,
 }
 
 impl Network {
@@ -41,9 +46,7 @@ impl Network {
                 address: node.addr.clone(),
             },
             append,
-            append_max: self.append_max,
-            log: self.log.clone(),
-            transport: self.transport.clone(),
+            network: self.clone(),
         }
     }
 }
@@ -65,14 +68,21 @@ pub(crate) struct Client {
     to: Peer,
     /// The kind that appends are sent as: the engine's heartbeats are empty appends.
     append: Rpc,
-    append_max: Duration,
-    log: LogStore,
-    transport: Option<Arc<dyn Transport>>,
+    network: Network,
 }
 
 impl Client {
+    /// Fails while this node leads without a quorum, and lets the others elect.
+    fn ensure_may_lead(&self) -> Result<(), Unreachable> {
+        if self.network.silence.is_silent(Instant::now()) {
+            return Err(Unreachable("this leader has lost its quorum".to_owned()));
+        }
+        Ok(())
+    }
+
     fn transport(&self) -> Result<&dyn Transport, Unreachable> {
-        self.transport
+        self.network
+            .transport
             .as_deref()
             .ok_or_else(|| Unreachable("this node has no transport".to_owned()))
     }
@@ -86,10 +96,12 @@ impl Client {
         let failed = |error: &dyn std::fmt::Display| unreachable(error).into();
         let body = encode(message).map_err(|error| failed(&error))?;
         let transport = self.transport().map_err(|error| failed(&error))?;
+        let sent = Instant::now();
         let answer = transport
             .call(&self.to, rpc, body, within)
             .await
             .map_err(|error| failed(&error))?;
+        self.network.responses.record(self.to.id, sent);
         decode(&answer).map_err(|error| failed(&error))
     }
 
@@ -98,6 +110,8 @@ impl Client {
         request: &AppendEntriesRequest<Types>,
         within: Duration,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.ensure_may_lead()
+            .map_err(|error| unreachable(&error))?;
         let response: AppendResponse = self.call(self.append, request, within).await?;
         response
             .for_engine(request)
@@ -117,7 +131,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let is_purged = || rpc.prev_log_id.next_index() < self.log.purged().next_index();
+        let is_purged = || rpc.prev_log_id.next_index() < self.network.log.purged().next_index();
         if self.append == Rpc::Append && rpc.entries.is_empty() && is_purged() {
             // The engine may purge entries that an abandoned replication stream is about to send.
             // Only an error ends that stream.
@@ -125,7 +139,7 @@ impl RaftNetworkV2<Types> for Client {
         }
 
         let within = if self.append == Rpc::Append {
-            self.append_max
+            self.network.append_max
         } else {
             option.soft_ttl()
         };
@@ -175,6 +189,7 @@ impl RaftNetworkV2<Types> for Client {
         let failed =
             |error: &dyn std::fmt::Display| StreamingError::Unreachable(unreachable(error));
 
+        self.ensure_may_lead().map_err(|error| failed(&error))?;
         let head = encode(&vote).map_err(|error| failed(&error))?;
         let transport = self.transport().map_err(|error| failed(&error))?;
         let sent =
@@ -231,6 +246,8 @@ mod tests {
             transport: None,
             append_max: Duration::ZERO,
             log,
+            responses: Responses::default(),
+            silence: Silence::new(Duration::ZERO),
         };
         for (rpc, after, expected) in [
             (Rpc::Append, 4, "purged"),

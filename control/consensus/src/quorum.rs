@@ -2,11 +2,14 @@
 //!
 //! The engine refuses writes when its lease is over, but it still counts as leader until another
 //! one contacts it. Such a node must not appear as leader: `maintenance` reports it as a candidate
-//! until a quorum responds again.
+//! until a quorum responds again. And it must not keep the others from electing one: see
+//! [`Silence`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Instant as _;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::Metrics;
@@ -72,6 +75,43 @@ impl QuorumContact {
     }
 }
 
+/// When a leader without a quorum sends nothing. Clones share it.
+///
+/// Each of its messages keeps the receiver from voting for a lease, and the other voters may need
+/// that vote. But it may also be the only one whose log can win. So it sends for one lease, and is
+/// silent for three, in which they can hold an election.
+///
+/// The engine's `quorum_loss_probe_interval` does the same from the moment at which the lease ends.
+/// That happens on any busy machine, where it would cost an election each time.
+#[derive(Clone)]
+pub(crate) struct Silence {
+    lease: Duration,
+    lost_at: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Silence {
+    const CYCLE_LEASES: u128 = 4;
+
+    pub(crate) fn new(lease: Duration) -> Self {
+        let lost_at = Arc::default();
+        Self { lease, lost_at }
+    }
+
+    /// Records whether this node leads without a quorum.
+    pub(crate) fn set_lost(&self, is_lost: bool, now: Instant) {
+        let mut lost_at = self.lost_at.lock();
+        *lost_at = is_lost.then(|| lost_at.unwrap_or(now));
+    }
+
+    pub(crate) fn is_silent(&self, now: Instant) -> bool {
+        let Some(lost_at) = *self.lost_at.lock() else {
+            return false;
+        };
+        let leases = (now - lost_at).as_millis() / self.lease.as_millis().max(1);
+        !leases.is_multiple_of(Self::CYCLE_LEASES)
+    }
+}
+
 /// The term in which this node leads other voters, and the time of the last message that a quorum
 /// acknowledged.
 pub(crate) fn leads_others(metrics: &Metrics) -> Option<(u64, Option<Instant>)> {
@@ -125,6 +165,21 @@ mod tests {
             !contact.is_lost(Some((2, None)), at(9000)),
             "another term starts again"
         );
+    }
+
+    #[test]
+    fn a_leader_without_a_quorum_is_silent_for_three_leases_in_four() {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        let silence = Silence::new(LEASE);
+
+        silence.set_lost(true, at(0));
+        silence.set_lost(true, at(300));
+        let silent = [499, 500, 1999, 2000, 2500].map(|millis| silence.is_silent(at(millis)));
+        assert_eq!(silent, [false, true, true, false, true]);
+
+        silence.set_lost(false, at(2500));
+        assert!(!silence.is_silent(at(2500)));
     }
 
     #[test]

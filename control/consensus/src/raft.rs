@@ -38,6 +38,7 @@ use crate::messages::{AppendResponse, VoteRequest};
 use crate::options::Options;
 use crate::published_status::PublishedStatus;
 use crate::quorum::leads_others;
+use crate::responses::Responses;
 use crate::state::{Applied, Engine};
 use crate::status::{Follower, Leadership, Peer, Role, Status};
 use crate::timers::QuietUntil;
@@ -104,6 +105,7 @@ pub(crate) struct Shared {
     /// Locked during a change of the members.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) quiet: QuietUntil,
+    pub(crate) responses: Responses,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) proposals: Semaphore,
     /// In units of [`BYTES_UNIT`].
@@ -396,6 +398,13 @@ impl Raft {
         Follower::read_all(&self.engine().metrics().borrow_watched())
     }
 
+    /// When this node sent the last message to which a member has responded. It is current on a
+    /// leader, and on a voter that has none.
+    #[must_use]
+    pub fn last_response(&self, member: u64) -> Option<Instant> {
+        self.shared.responses.last(member)
+    }
+
     /// Takes a checkpoint and returns the index of the last entry that it covers, once it is
     /// durable.
     ///
@@ -416,21 +425,6 @@ impl Raft {
             Err(_) => Err(Error::Fatal {
                 reason: shut_down(),
             }),
-        }
-    }
-
-    /// Starts a cluster with these voters, this node among them. Call on one of them, once, and
-    /// only when all of them have agreed on the list: two lists would make two clusters.
-    ///
-    /// # Errors
-    /// When this node is not among them, or is already a member of a cluster.
-    pub async fn initialize(&self, voters: &[Peer]) -> Result<(), Error> {
-        match self.engine().initialize(nodes(voters)).await {
-            Ok(()) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(Error::Membership {
-                reason: error.to_string(),
-            }),
-            Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
         }
     }
 

@@ -32,7 +32,9 @@ use crate::maintenance::{Checkpointer, Maintenance};
 use crate::network::Network;
 use crate::options::{Bootstrap, Options};
 use crate::published_status::PublishedStatus;
+use crate::quorum::Silence;
 use crate::raft::{BYTES_UNIT, Raft, Shared, nodes};
+use crate::responses::Responses;
 use crate::state::{Applied, Engine, State};
 use crate::status::{Peer, Status};
 use crate::timers::QuietUntil;
@@ -69,6 +71,23 @@ impl Raft {
         transport: Option<Arc<dyn Transport>>,
     ) -> Result<Self, Error> {
         start(options, Box::new(machine), transport).await
+    }
+
+    /// Starts a cluster with these voters, this node among them. Call on one of them, once, and
+    /// only when all of them have agreed on the list: two lists would make two clusters. When this
+    /// node is the only voter, it leads before this returns.
+    ///
+    /// # Errors
+    /// When this node is not among them, or is already a member of a cluster.
+    pub async fn initialize(&self, voters: &[Peer]) -> Result<(), Error> {
+        match self.engine().initialize(nodes(voters)).await {
+            Ok(()) if voters.len() == 1 => wait_until_leading(self).await,
+            Ok(()) => Ok(()),
+            Err(RaftError::APIError(error)) => Err(Error::Membership {
+                reason: error.to_string(),
+            }),
+            Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
+        }
     }
 }
 
@@ -111,10 +130,14 @@ pub(crate) fn run(
             applied,
         } = opened;
 
+        let responses = Responses::default();
+        let silence = Silence::new(options.election_max);
         let network = Network {
             transport,
             append_max: options.election_max,
             log: log.clone(),
+            responses: responses.clone(),
+            silence: silence.clone(),
         };
         // A leader may still hold a lease that this node granted before its restart. Until that
         // ends, the node neither votes nor calls an election.
@@ -157,6 +180,7 @@ pub(crate) fn run(
                     engine: Arc::clone(&slot),
                     abstention: Arc::clone(&abstention),
                     quiet: quiet.clone(),
+                    silence,
                     checkpointer: checkpointer.clone(),
                     options: Arc::clone(&options),
                     checkpoints: Arc::clone(&checkpoints),
@@ -189,6 +213,7 @@ pub(crate) fn run(
             changes,
             abstention,
             quiet,
+            responses,
             changing: tokio::sync::Mutex::default(),
             leadership,
             dir: Mutex::new(dir),
