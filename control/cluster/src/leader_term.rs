@@ -4,6 +4,7 @@
 //! worthless once another server leads. So a duty gets a [`LeaderTerm`] instead of the [`Cluster`]:
 //! its writes are never forwarded, and the log accepts them in that term only.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,9 @@ use tokio_util::sync::CancellationToken;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo};
 use crate::handle::Cluster;
+use crate::handle::voter_change::VoterChange;
 use crate::pauses::Pause;
+use crate::rpc::RequestError;
 use crate::watch::Hub;
 use crate::write::{batch, log_entry};
 
@@ -197,9 +200,24 @@ impl LeaderTerm {
         self.cluster.id()
     }
 
-    /// For changes of the membership, which the engine never forwards.
+    /// For changes of learners and addresses, which the engine never forwards.
     pub(crate) fn raft(&self) -> &Raft {
         &self.cluster.forwarder.raft
+    }
+
+    /// As [`Cluster::change_voters`].
+    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), RequestError> {
+        self.cluster.change_voters(change).await
+    }
+
+    /// As [`Cluster::responds`].
+    pub(crate) fn responds(&self, raft_id: u64) -> bool {
+        self.cluster.responds(raft_id)
+    }
+
+    /// The last known names of the voters in lower case, by identity.
+    pub(crate) fn voter_names(&self) -> HashMap<u64, String> {
+        self.cluster.shared.voter_names.lock().clone()
     }
 
     /// Records since when each server has had its health. Returns whether that is known.

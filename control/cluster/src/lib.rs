@@ -14,6 +14,7 @@
 //! - A new state is published before readers are woken, and before its writer gets a response.
 //! - A write whose response is lost is repeated only if the log shows that it had no effect.
 //! - A command is written only if every node that receives the log has stated that it reads it.
+//! - After a change of the voters, those that respond are a majority: `membership/gate.rs`.
 //! - A duty of the leader writes through a [`LeaderTerm`], and so only in the term that decided.
 //! - Raft and gossip run in a runtime of their own, so that no request delays a heartbeat.
 //!
@@ -50,6 +51,8 @@
 //! | excerpt | the rows of the registry that one client agent holds |
 //! | observer | a client agent that has an excerpt, and receives no log |
 //! | diverged | a node whose registry differs from the leader's, although their logs agree |
+//! | cut off | a server that has had no leader for longer than an election takes |
+//! | detour | the way to the leader through another server |
 //! | duty | a background task whose end is a failure of the node |
 //! | greeting | the message that two linked servers exchange every second |
 
@@ -96,16 +99,17 @@ pub use callboard_consensus::long_work;
 pub use error::Error;
 pub use gossip::allowed_networks::only_from;
 pub use gossip::{
-    BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError,
-    KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole,
-    MemberStatus, Statement, TimedBroadcast,
+    BROADCAST_MAX, Broadcast, ForeignServer, Gossip, GossipOptions, GossipSockets, JoinError,
+    KeyError, KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList,
+    MemberRole, MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::restore::Restore;
 pub use handle::{Cluster, View};
 pub use leader_term::LeaderTerm;
 pub use membership::former_address::FormerAddress;
 pub use membership::join::retry_join;
-pub use membership::leave::ForceLeaveError;
+pub use membership::leave::{LeaveError, Left};
+pub use membership::removal::ForceLeaveError;
 pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use pauses::Pause;
 pub use role::Role;
@@ -119,6 +123,7 @@ pub use rpc::certificate_issuer::{
 pub use rpc::leader_memory::{
     CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers,
 };
+pub use rpc::quorum::{NoMajority, Quorum, Voter};
 pub use rpc::server_info::{Health, ServerHealth, ServerInfo};
 pub use serve::{RpcHandlers, RpcServer};
 pub use upkeep::certificate_expiry::state_expiry;

@@ -67,6 +67,9 @@ pub struct ClusterOptions {
     pub consensus_runtime: Handle,
     /// How the node becomes part of a cluster.
     pub bootstrap: BootstrapMode,
+    /// The members to join. With [`BootstrapMode::Alone`], a node without a log first asks them, and
+    /// starts no cluster if they have one.
+    pub ask_first: Vec<String>,
     /// Sockets and identity.
     pub network: Network,
     /// How long a request waits for a leader before it fails.
@@ -120,6 +123,7 @@ impl ClusterOptions {
             consensus: callboard_consensus::Options::default(),
             consensus_runtime: Handle::current(),
             bootstrap: BootstrapMode::Alone,
+            ask_first: Vec::new(),
             network,
             leader_wait,
             raft_multiplier: 1,

@@ -43,6 +43,7 @@ use crate::serve::RpcServer;
 use crate::tasks::Tasks;
 use crate::timings::Timings;
 use crate::upkeep::cut_off;
+use crate::upkeep::detour_search;
 use crate::upkeep::hanging_log;
 use crate::upkeep::operator_log;
 use crate::upkeep::outdated;
@@ -126,6 +127,10 @@ impl Cluster {
                 cluster.tasks().duty("coordinates", measure);
             }
 
+            if options.bootstrap == BootstrapMode::Alone && !options.ask_first.is_empty() {
+                bootstrap::alone_unless_found(&cluster, &options.ask_first).await;
+            }
+
             let server = RpcServer {
                 cluster: cluster.clone(),
                 listener: network.rpc,
@@ -183,6 +188,8 @@ impl Cluster {
             "reconcile members",
             reconcile::run(self.clone(), autopilot, stop()),
         );
+
+        tasks.duty("detour", detour_search::run(self.clone(), stop()));
 
         let known = known_members::stored(data_dir.as_deref());
         tasks.duty(
@@ -346,10 +353,10 @@ fn raft_options(options: &ClusterOptions, stored: Option<&Stored>) -> Options {
             .filter(|_| !Raft::has_log(options.data_dir.as_deref())),
         data_dir: options.data_dir.clone(),
         address: rpc_address(options).to_string(),
-        // Servers that expect others find each other by gossip first; see `bootstrap`.
+        // A server that may know of others finds them by gossip first; see `bootstrap`.
         bootstrap: match options.bootstrap {
-            BootstrapMode::Alone => Bootstrap::Alone,
-            BootstrapMode::Expect(_) | BootstrapMode::Join => Bootstrap::Wait,
+            BootstrapMode::Alone if options.ask_first.is_empty() => Bootstrap::Alone,
+            _ => Bootstrap::Wait,
         },
         ..consensus.with_timeouts_times(options.raft_multiplier)
     }
@@ -420,7 +427,10 @@ fn shared_state(
         tokens,
         hashes,
         bootstrap_promise: BootstrapPromise::default(),
+        voter_change: tokio::sync::Mutex::default(),
+        voter_names: Mutex::default(),
         leaving: AtomicBool::new(false),
+        leave: tokio::sync::Mutex::default(),
         stop_reason: OnceLock::new(),
         cut_off: tokio::sync::watch::Sender::new(false),
         health_history: HealthHistory::default(),

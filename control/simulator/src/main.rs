@@ -2,7 +2,7 @@
 //!
 //! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`.
 //! A `scenario` runs `clients` and `faults` against them; `invariants` are checked after every step
-//! and the `history` at the end.
+//! and the `history` at the end. In that of the `operator`, faults last and the servers change.
 //!
 //! A seed determines the whole run. Everything runs on one thread, and the order of all draws of
 //! random numbers is part of the run: a change that reorders them makes each seed another run.

@@ -407,6 +407,7 @@ impl Node {
             // One thread for everything keeps a run reproducible.
             consensus_runtime: tokio::runtime::Handle::current(),
             bootstrap: settings.bootstrap.unwrap_or(BootstrapMode::Join),
+            ask_first: settings.retry_join,
             network,
             leader_wait: Duration::from_secs(7),
             raft_multiplier: 1,

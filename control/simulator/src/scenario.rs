@@ -39,10 +39,10 @@ pub(crate) enum Scenario {
 
 impl Scenario {
     fn of(seed: u64) -> Scenario {
-        if seed.is_multiple_of(8) {
-            Scenario::Datacenters
-        } else {
-            Scenario::Faults
+        match seed % 16 {
+            0 | 8 => Scenario::Datacenters,
+            5 => Scenario::Operator,
+            _ => Scenario::Faults,
         }
     }
 }

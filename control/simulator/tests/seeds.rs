@@ -40,6 +40,12 @@ fn no_expiry_follows_an_accepted_renewal() {
 
 #[test]
 #[ignore = "slow: cargo verify"]
+fn lasting_faults_and_an_operator_cause_no_finding() {
+    simulate(&["--scenario", "operator", "--seeds", "3"]);
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] =
         ["2", "2", "1"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));

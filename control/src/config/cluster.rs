@@ -32,7 +32,7 @@ pub struct ClusterSettings {
     pub bootstrap_expect: Option<u64>,
     /// Addresses to join at start, with or without a port. The start fails if none responds.
     pub join: Vec<String>,
-    /// Addresses to join, retried until a leader is known.
+    /// Addresses to join, tried whenever no leader is known.
     pub retry_join: Vec<String>,
     /// The pause between two attempts.
     pub retry_interval: Duration,

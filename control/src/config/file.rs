@@ -149,14 +149,15 @@ keys! {
         // Cluster.
         /// Makes this node a server, which stores the registry and votes. Default: `false`.
         pub(super) server: Option<bool>,
-        /// Starts a cluster with this server alone. Default: `false`.
+        /// Starts a cluster with this server alone, unless the members to join have one.
+        /// Default: `false`.
         pub(super) bootstrap: Option<bool>,
         /// Starts a cluster once this many servers know each other.
         pub(super) bootstrap_expect: Option<u64>,
         /// Addresses of members to join; the start fails if none responds.
         pub(super) start_join: Vec<String>,
-        /// Addresses or DNS names of members to join, tried until a leader is known. `exec=COMMAND`
-        /// stands for the addresses that a program prints.
+        /// Addresses or DNS names of members to join, tried whenever no leader is known.
+        /// `exec=COMMAND` stands for the addresses that a program prints.
         pub(super) retry_join: Vec<String>,
         /// The longest pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,

@@ -153,6 +153,12 @@ pub(super) fn cluster_options(
         consensus: callboard_consensus::Options::default(),
         consensus_runtime: runtime.handle().clone(),
         bootstrap: bootstrap_mode(config),
+        // A development node has never been part of a cluster.
+        ask_first: if config.dev {
+            Vec::new()
+        } else {
+            [&cluster.join[..], &cluster.retry_join].concat()
+        },
         network,
         leader_wait: cluster.leader_wait,
         raft_multiplier: u32::try_from(cluster.raft_multiplier).unwrap_or(1),

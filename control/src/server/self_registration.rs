@@ -21,7 +21,7 @@ use super::initial_token::InitialToken;
 
 /// How often the node's own entries are checked without any change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// The pause after a leader failed to register itself.
+/// The pause after a leader failed to register itself, and during a leave.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own
@@ -52,8 +52,15 @@ pub(super) async fn keep_registered(
             let status = status.borrow_and_update();
             (status.leader.is_some(), status.fatal.is_some())
         };
-        if stopped || cluster.is_leaving() {
+        if stopped {
             return;
+        }
+        // A leave may be refused, and the node then goes on.
+        if cluster.is_leaving() {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(RETRY) => continue,
+            }
         }
         initial.observe(&cluster.registry());
 

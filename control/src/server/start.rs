@@ -20,7 +20,7 @@ use callboard_registry::Topic;
 use tokio::net::TcpListener;
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::consensus_runtime::{ConsensusRuntime, NodeSockets};
 use super::duties::ClientSockets;
@@ -183,7 +183,10 @@ impl Server {
                 service_manager::stopping();
                 // A late registration would bring the node back into the catalog.
                 let _paused = self.local.pause().await;
-                self.cluster.leave().await;
+                if let Err(reason) = self.cluster.leave(false).await {
+                    warn!(%reason, "stopping without leaving; this server keeps its vote");
+                    self.cluster.hand_over().await;
+                }
                 Ok(())
             }
             // The node leaves only if it is not started again before gossip finds it down.

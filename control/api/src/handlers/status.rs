@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use callboard_cluster::Quorum;
 use callboard_cluster::tls::first_to_expire;
 use callboard_node::problems;
-use callboard_proto::acl::Level;
+use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
@@ -33,6 +34,14 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| ready(peers(call)),
     )
     .returns(schema_of::<Vec<String>>())
+    .of_status(),
+    get(
+        "/v1/status/quorum",
+        "Show the id of the cluster, and which voters respond",
+        |call| Box::pin(quorum(call)),
+    )
+    .returns(schema_of::<Quorum>())
+    .marked(Mark::Extension)
     .of_status(),
     get(
         "/v1/status/ready",
@@ -95,14 +104,7 @@ pub async fn why_not_ready(api: &Api) -> Option<&'static str> {
     if cluster.leader_address().is_empty() || cluster.is_cut_off() {
         return Some("no leader is known");
     }
-    let is_voter = || {
-        cluster
-            .status()
-            .voters
-            .iter()
-            .any(|voter| voter.id == cluster.node_id())
-    };
-    if cluster.local_member().is_server() && !is_voter() {
+    if cluster.local_member().is_server() && !cluster.is_voter(cluster.node_id()) {
         return Some("this server is not a voter yet");
     }
 
@@ -133,6 +135,25 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
         &call.api.cluster.voter_addresses(),
         call.pretty(),
     ))
+}
+
+/// Addresses need no permission, as in `/v1/status/peers`. Names need `node:read`.
+async fn quorum(call: &Call<'_>) -> Result<Response, Failure> {
+    let access = call.access()?;
+    let Some(mut quorum) = call.api.cluster.quorum().await else {
+        let text = "no server tells which voters respond: none can be reached, or the leader is of \
+                    a release before 0.8.0";
+        return Ok(reply::text(http::StatusCode::SERVICE_UNAVAILABLE, text));
+    };
+
+    let of_voters = quorum.voters.iter_mut().map(|it| &mut it.node);
+    let of_foreign = quorum.foreign_servers.iter_mut().map(|it| &mut it.node);
+    for name in of_voters.chain(of_foreign) {
+        if !access.may(Resource::Node, name, Level::Read) {
+            name.clear();
+        }
+    }
+    Ok(reply::json(&quorum, call.pretty()))
 }
 
 async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {

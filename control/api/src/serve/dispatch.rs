@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
-use callboard_proto::api::meta::TOKEN;
+use callboard_proto::api::meta::{NO_LEADER, TOKEN};
 use callboard_proto::api::query::Params;
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION};
@@ -310,7 +310,12 @@ fn is_write(method: &Method) -> bool {
 
 /// Adds the headers of every response below `/v1/`.
 fn with_common_headers(api: &Api, response: Response) -> Response {
-    reply::with_common_headers(response, api.acl.fallback())
+    let mut response = reply::with_common_headers(response, api.acl.fallback());
+    if api.cluster.is_cut_off() {
+        let yes = const { HeaderValue::from_static("true") };
+        response.headers_mut().insert(NO_LEADER, yes);
+    }
+    response
 }
 
 /// The token in the headers, in Consul's order: its own header, then a bearer token.

@@ -62,6 +62,11 @@ impl Gossip {
         self.statements.of(raft_id)
     }
 
+    /// Whether a member states the id of another cluster than this node does.
+    pub(crate) fn is_foreign(&self, raft_id: u64) -> bool {
+        self.statements.other_cluster_of(raft_id).is_some()
+    }
+
     /// States the cluster of this node to all members.
     pub(crate) async fn set_cluster(&self, id: &str) {
         self.statements.update(|before| Statement {
@@ -151,6 +156,12 @@ impl Gossip {
         let (answer, done) = oneshot::channel();
         self.request(TaskRequest::AnnounceLeave(answer)).await?;
         done.await.map_err(|_closed| JoinError::Stopping)
+    }
+
+    /// Takes back [`Self::announce_leave`].
+    pub(crate) async fn cancel_leave(&self) {
+        // An error means that the node is stopping.
+        let _ = self.request(TaskRequest::CancelLeave).await;
     }
 
     /// Declares this member down.

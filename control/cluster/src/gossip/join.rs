@@ -51,7 +51,7 @@ impl Gossip {
                     return Err(JoinError::Duplicate { address, reason });
                 }
                 Response::Refused(reason) => return Err(JoinError::Refused { address, reason }),
-                Response::Keys(_) => {
+                Response::Keys(_) | Response::Received => {
                     return Err(JoinError::Refused {
                         address,
                         reason: "unexpected type of response".to_owned(),
@@ -64,7 +64,10 @@ impl Gossip {
             self.request(TaskRequest::MergeState(theirs, answer))
                 .await?;
             let merged = merged.await.map_err(|_closed| JoinError::Stopping)?;
-            let merged = merged.map_err(|reason| JoinError::Refused { address, reason })?;
+            let merged = merged.map_err(|refusal| JoinError::Refused {
+                address,
+                reason: refusal.reason,
+            })?;
             if merged.sender.incarnation == incarnation {
                 break;
             }

@@ -62,7 +62,9 @@ impl Gossip {
             let result = match self.ask(member.info.gossip, &request).await {
                 Ok(Response::Keys(keys)) => Ok(keys),
                 Ok(Response::Refused(reason)) => Err(reason),
-                Ok(Response::State(_)) => Err("unexpected type of response".to_owned()),
+                Ok(Response::State(_) | Response::Received) => {
+                    Err("unexpected type of response".to_owned())
+                }
                 Err(error) => Err(error.to_string()),
             };
             (member, result)

@@ -1,5 +1,5 @@
-//! Requests between two members over TCP: exchange of whole member lists (push/pull), and keyring
-//! operations.
+//! Requests between two members over TCP: exchange of whole member lists (push/pull), keyring
+//! operations, and datagrams that UDP does not deliver.
 //!
 //! A connection carries one request and one response, each a length and a message encrypted as
 //! datagrams are. foca sends a new member only a few members per packet; the exchange gives both
@@ -72,6 +72,8 @@ pub(super) enum Request {
         operation: KeyOperation,
         key: String,
     },
+    /// Receive this datagram. Releases before 0.8.0 close the connection.
+    Datagram(Vec<u8>),
 }
 
 /// The response to a request.
@@ -83,6 +85,36 @@ pub(super) enum Response {
     Keys(Vec<String>),
     /// The request failed, with the reason.
     Refused(String),
+    /// The datagram has been received.
+    Received,
+}
+
+/// What a message contains, as far as that decides how it is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Members,
+    Keys,
+    Datagram,
+}
+
+impl Request {
+    fn content(&self) -> Content {
+        match self {
+            Request::PushPull(_) => Content::Members,
+            Request::Keys { .. } => Content::Keys,
+            Request::Datagram(_) => Content::Datagram,
+        }
+    }
+}
+
+impl Response {
+    fn content(&self) -> Content {
+        match self {
+            Response::State(_) | Response::Refused(_) => Content::Members,
+            Response::Keys(_) => Content::Keys,
+            Response::Received => Content::Datagram,
+        }
+    }
 }
 
 /// Sends a request to a member.
@@ -94,14 +126,7 @@ pub(super) async fn send<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<Response> {
     let exchange = async {
         let mut stream = connecting.await?;
-        write(
-            keyring,
-            statements,
-            &mut stream,
-            request,
-            matches!(request, Request::Keys { .. }),
-        )
-        .await?;
+        write(keyring, statements, &mut stream, request, request.content()).await?;
         let response = read(&mut stream)
             .await
             .map_err(|error| match error.kind() {
@@ -133,7 +158,7 @@ pub(super) async fn serve<F: Future<Output = Response>>(
             statements,
             &mut stream,
             &response,
-            matches!(response, Response::Keys(_)),
+            response.content(),
         )
         .await?;
         stream.shutdown().await
@@ -156,11 +181,15 @@ async fn write(
     statements: &Statements,
     stream: &mut (impl AsyncWrite + Unpin),
     message: &impl Serialize,
-    has_keys: bool,
+    content: Content,
 ) -> io::Result<()> {
     let mut plain = postcard::to_extend(message, vec![FORMAT]).map_err(io::Error::other)?;
-    plain.extend(statements.encode());
-    let sealed = if has_keys {
+    // Datagrams are frequent, and a large cluster has many statements.
+    plain.extend(match content {
+        Content::Datagram => statements.encode_own(),
+        Content::Members | Content::Keys => statements.encode(),
+    });
+    let sealed = if content == Content::Keys {
         keyring.encrypt_secret(&plain)
     } else {
         keyring.encrypt(&plain)

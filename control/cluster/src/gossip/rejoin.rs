@@ -16,6 +16,8 @@ use super::member_list::{Member, MemberStatus};
 const EXCHANGES_PER_PERIOD: usize = 32;
 /// The time between two periodic exchanges.
 const PERIOD: Duration = Duration::from_secs(15);
+/// The pause between two attempts of a server to reach a failed one.
+const SERVER_PAUSE: Duration = Duration::from_secs(4);
 
 /// Heals partitions and missed gossip by exchanging full member lists, until stopped: at once with
 /// a member that is up again, and periodically with a failed member and with one that is up. Trying
@@ -51,14 +53,38 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
         };
 
         for target in targets {
-            if let Err(error) = gossip.exchange_members(target.gossip).await {
-                debug!(
-                    error = &error as &dyn std::error::Error,
-                    member = target.name,
-                    "exchanging member lists failed; retrying later"
-                );
+            exchange(&gossip, &target).await;
+        }
+    }
+}
+
+/// Runs on a server until stopped. A failed server may have returned without its data, and even
+/// have started a cluster of its own. It knows of no other member until one calls it.
+pub(super) async fn search_failed_servers(gossip: Gossip, stop: CancellationToken) {
+    let mut members = gossip.subscribe();
+    let is_missed = |it: &&Member| it.status == MemberStatus::Failed && it.info.is_server();
+    let search = async {
+        loop {
+            let list = members.borrow_and_update().clone();
+            let failed: Vec<&Member> = list.iter().filter(is_missed).collect();
+            if let Some(server) = fastrand::choice(failed) {
+                exchange(&gossip, &server.info).await;
+                tokio::time::sleep(SERVER_PAUSE).await;
+            } else if members.changed().await.is_err() {
+                return;
             }
         }
+    };
+    stop.run_until_cancelled(search).await;
+}
+
+async fn exchange(gossip: &Gossip, member: &MemberInfo) {
+    if let Err(error) = gossip.exchange_members(member.gossip).await {
+        debug!(
+            error = &error as &dyn std::error::Error,
+            member = member.name,
+            "exchanging member lists failed; retrying later"
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! The TCP side of gossip: responds to requests for member lists and keyring operations.
+//! The TCP side of gossip: responds to requests for member lists and keyring operations, and takes
+//! the datagrams that UDP does not deliver.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::keyring_operation;
 use super::member_info::MemberInfo;
 use super::member_list::Member;
 use super::push_pull::{self, Request, Response};
-use super::task::TaskRequest;
+use super::task::{MergeRefusal, TaskRequest};
 use crate::descriptors::{Descriptor, Purpose};
 use crate::sockets::Listener;
 
@@ -114,8 +115,9 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
 }
 
 /// Responds to a gossip request over TCP: merges the member list of the caller and returns that of
-/// this node, or applies an operation to the keyring.
+/// this node, applies an operation to the keyring, or passes a datagram on.
 async fn answer(gossip: &Gossip, request: Request) -> Response {
+    let stopping = || Response::Refused("the control node is stopping".to_owned());
     match request {
         Request::PushPull(theirs) => {
             let member = theirs.sender.name.clone();
@@ -140,7 +142,6 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
                 ));
             }
 
-            let stopping = || Response::Refused("the control node is stopping".to_owned());
             let (answer, merged) = oneshot::channel();
             if gossip
                 .request(TaskRequest::MergeState(theirs, answer))
@@ -151,7 +152,13 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             }
             match merged.await {
                 Ok(Ok(state)) => Response::State(Box::new(state)),
-                Ok(Err(reason)) => refused(reason),
+                Ok(Err(MergeRefusal {
+                    reason,
+                    introduction,
+                })) => {
+                    let refusal = refused(reason);
+                    introduction.map_or(refusal, Response::State)
+                }
                 Err(_) => stopping(),
             }
         }
@@ -159,6 +166,10 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             // A change is synced to disk, which must not hold up the heartbeats on this thread.
             long_work(|| keyring_operation::apply(&gossip.keyring, operation, &key))
                 .map_or_else(Response::Refused, Response::Keys)
+        }
+        Request::Datagram(datagram) => {
+            let received = gossip.request(TaskRequest::Datagram(datagram)).await;
+            received.map_or_else(|_stopping| stopping(), |()| Response::Received)
         }
     }
 }

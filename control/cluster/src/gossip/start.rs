@@ -12,6 +12,7 @@ use super::handle::Gossip;
 use super::keyring::Keyring;
 use super::member_info::MemberInfo;
 use super::options::{GossipOptions, GossipSockets};
+use super::outbox::Outbox;
 use super::statement::Statements;
 use super::task::{GossipTask, TaskOutputs};
 use super::{rejoin, serve};
@@ -53,17 +54,23 @@ impl Gossip {
             coordinate,
             keyring: keyring.clone(),
             statements: statements.clone(),
-            dialer: sockets.dialer,
+            dialer: sockets.dialer.clone(),
             name: local.name.as_str().into(),
             port: local.gossip.port(),
         };
 
-        let task = GossipTask::new(local, sockets.udp, keyring, statements, outputs, options);
+        let is_server = local.is_server();
+        let outbox = Outbox::new(sockets.udp, sockets.dialer, keyring, statements.clone());
+        let task = GossipTask::new(local, outbox, statements, outputs, options);
         tasks.duty("gossip", task.run(received, stop.clone()));
         tasks.duty(
             "gossip port",
             serve::run(gossip.clone(), sockets.tcp, stop.clone()),
         );
+        if is_server {
+            let search = rejoin::search_failed_servers(gossip.clone(), stop.clone());
+            tasks.duty("search for failed servers", search);
+        }
         tasks.duty("member list exchange", rejoin::run(gossip.clone(), stop));
         (gossip, events)
     }

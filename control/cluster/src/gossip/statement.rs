@@ -12,6 +12,8 @@ use callboard_registry::NEWEST_COMMANDS;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+use super::foreign::ForeignServer;
+
 /// The first byte of a list of statements: its format.
 const FORMAT: u8 = 1;
 /// The longest statement, in bytes.
@@ -49,6 +51,12 @@ pub struct Statement {
     pub clock_ahead_s: i64,
     /// The commit from which it was built; empty from earlier releases.
     pub commit: String,
+    /// Whether the other members respond to its probes only over TCP.
+    pub udp_closed: bool,
+    /// Whether it keeps the log, and has had no leader for longer than an election takes.
+    pub lacks_leader: bool,
+    /// A server of another cluster that keeps meeting this server.
+    pub foreign_server: Option<ForeignServer>,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -120,6 +128,14 @@ impl Statements {
     /// The statement of a member; `None` for release 0.3.0, and until it arrives.
     pub(super) fn of(&self, raft_id: u64) -> Option<Statement> {
         self.rows.read().get(&raft_id)?.read()
+    }
+
+    /// The id that a member states, if that is of another cluster than this node's. A node without
+    /// an id has not joined a cluster yet, and is foreign to none.
+    pub(super) fn other_cluster_of(&self, raft_id: u64) -> Option<String> {
+        let theirs = self.of(raft_id)?.cluster;
+        let ours = self.of(self.own)?.cluster;
+        (!theirs.is_empty() && !ours.is_empty() && theirs != ours).then_some(theirs)
     }
 
     /// All statements for an exchange.
@@ -252,6 +268,7 @@ mod tests {
             false,
             0i64,
             "0123abcd",
+            (false, false, None::<u8>),
             8u32,
         ))
         .unwrap();

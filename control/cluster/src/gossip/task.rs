@@ -3,7 +3,11 @@
 //!
 //! foca decides which members are up. This file owns the clock and the socket, updates the member
 //! list, and sends and receives broadcasts. Timers are returned to foca in the order in which they
-//! are due, as it requires.
+//! are due, as it requires. `datagrams` has what the task sends and receives, and `exchange` what it
+//! does with the whole state of another node.
+
+mod datagrams;
+mod exchange;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,30 +15,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
 
 use callboard_proto::coordinate::Coordinate;
-use foca::{
-    AccumulatingRuntime, Foca, Member as FocaMember, OwnedNotification, PostcardCodec, Timer,
-};
+use foca::{AccumulatingRuntime, Foca, OwnedNotification, PostcardCodec, Timer};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::broadcast::{Broadcast, BroadcastReceiver, TimedBroadcast};
-use super::coordinate_probe::{CoordinateProbe, ProbeResult};
+use super::coordinate_probe::CoordinateProbe;
 use super::foca_config::{PeerRng, config};
-use super::keyring::Keyring;
+use super::foreign::ForeignServers;
 use super::member_info::MemberInfo;
-use super::member_list::{MemberList, MemberRow, MemberStatus};
+use super::member_list::{MemberList, MemberStatus};
 use super::options::GossipOptions;
+use super::outbox::Outbox;
 use super::push_pull::ClusterState;
-use super::statement::Statements;
-use crate::sockets::Datagrams;
+use super::statement::{Statement, Statements};
+use super::tcp_fallback::{Protocol, TcpFallback};
 
-/// The first byte of a datagram: which part of this module it is for.
-const FOCA: u8 = 1;
-const PROBE: u8 = 2;
-/// Release 0.3.0 ignores this kind.
-const STATEMENT: u8 = 3;
 /// The time between two probes; each goes to a random member.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that was ordered to leave waits before it announces that it stays, so that the
@@ -45,6 +43,23 @@ const REMOVAL_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of members that wait to be removed when they are down.
 const PRUNE_MAX: usize = 1024;
 
+/// Why the state of another node was not merged.
+pub(super) struct MergeRefusal {
+    pub(super) reason: String,
+    /// For a node of another cluster: a state that names only this node. The other one refuses it
+    /// in turn, so that both know whom they have met.
+    pub(super) introduction: Option<Box<ClusterState>>,
+}
+
+impl From<String> for MergeRefusal {
+    fn from(reason: String) -> Self {
+        MergeRefusal {
+            reason,
+            introduction: None,
+        }
+    }
+}
+
 /// A request to the task.
 pub(super) enum TaskRequest {
     /// Returns the state of this node.
@@ -52,16 +67,20 @@ pub(super) enum TaskRequest {
     /// Merges the state of another node and returns the result.
     MergeState(
         Box<ClusterState>,
-        oneshot::Sender<Result<ClusterState, String>>,
+        oneshot::Sender<Result<ClusterState, MergeRefusal>>,
     ),
     /// Sends a broadcast.
     Broadcast(Broadcast),
     /// Broadcasts that this member leaves.
     AnnounceLeave(oneshot::Sender<()>),
+    /// Broadcasts that it stays after all.
+    CancelLeave,
     /// Declares this member down.
     Leave(oneshot::Sender<()>),
     /// Sends the statement of this node to all servers.
     SendStatement,
+    /// Handles a datagram that has arrived over TCP.
+    Datagram(Vec<u8>),
 }
 
 /// Where the task publishes its results.
@@ -77,8 +96,11 @@ pub(super) struct GossipTask {
     timers: BTreeMap<(Instant, u64), Timer<MemberInfo>>,
     /// The number of timers so far, which orders those that are due at the same time.
     scheduled: u64,
-    socket: Arc<dyn Datagrams>,
-    keyring: Arc<Keyring>,
+    outbox: Outbox,
+    fallback: TcpFallback,
+    /// The member whose datagram has just arrived over TCP, and which needs the reply there too.
+    reply_over_tcp: Option<SocketAddr>,
+    foreign: ForeignServers,
     statements: Statements,
     /// Recipients of this node's statement.
     statement_to: Vec<SocketAddr>,
@@ -103,8 +125,7 @@ impl GossipTask {
     /// Prepares the task with this node as the only member, and publishes that list.
     pub(super) fn new(
         local: MemberInfo,
-        socket: Arc<dyn Datagrams>,
-        keyring: Arc<Keyring>,
+        outbox: Outbox,
         statements: Statements,
         outputs: TaskOutputs,
         options: GossipOptions,
@@ -126,8 +147,10 @@ impl GossipTask {
             runtime: AccumulatingRuntime::new(),
             timers: BTreeMap::new(),
             scheduled: 0,
-            socket,
-            keyring,
+            outbox,
+            fallback: TcpFallback::default(),
+            reply_over_tcp: None,
+            foreign: ForeignServers::default(),
             statements,
             statement_to: Vec::new(),
             broadcasts,
@@ -159,7 +182,7 @@ impl GossipTask {
         removal.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut probing = tokio::time::interval(PROBE_INTERVAL);
         probing.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let socket = self.socket.clone();
+        let socket = self.outbox.socket.clone();
 
         loop {
             // A node that knows no other has nothing to probe or to send; its timers fire when one
@@ -189,8 +212,9 @@ impl GossipTask {
                 },
                 // This tick is not about failures. It feeds the network coordinates, and repeats
                 // what this node says about itself, such as its release, in case that was lost.
-                _ = probing.tick(), if has_others => {
+                _ = probing.tick(), if has_others || !self.foreign.is_empty() => {
                     self.measure_round_trip();
+                    self.state_findings();
                     self.repeat_statement();
                 }
                 _ = removal.tick() => self.remove_expired_members(),
@@ -200,6 +224,61 @@ impl GossipTask {
             // before this.
             self.flush().await;
         }
+    }
+
+    /// Sends the statement, which is what this node announces about itself. A server sends it to
+    /// every member; a client agent only to the servers.
+    fn send_statement(&mut self) {
+        let members = self.foca.iter_members().map(|it| it.id());
+        let is_server = self.foca.identity().is_server();
+        self.statement_to.extend(
+            members
+                .filter(|it| is_server || it.is_server())
+                .map(|it| it.gossip),
+        );
+    }
+
+    /// Puts into the statement of this node whether UDP is closed, and which server of another
+    /// cluster it keeps meeting.
+    fn state_findings(&mut self) {
+        let has_joined = |name: &str| {
+            let member = self.members.get(name).filter(|member| member.is_up());
+            member.is_some_and(|it| self.statements.other_cluster_of(it.info.raft_id).is_none())
+        };
+        self.foreign.forget(StdInstant::now(), has_joined);
+
+        let local = self.foca.identity();
+        let stated = self.statements.of(local.raft_id).unwrap_or_default();
+        let udp_closed = self.fallback.is_udp_closed();
+        let foreign_server = self.foreign.repeated().cloned();
+        if (udp_closed, &foreign_server) == (stated.udp_closed, &stated.foreign_server) {
+            return;
+        }
+
+        if udp_closed && !stated.udp_closed {
+            warn!(
+                port = local.gossip.port(),
+                "no member responds over UDP; gossip goes on over TCP. Open this port for UDP"
+            );
+        }
+        if let Some(other) = foreign_server
+            .as_ref()
+            .filter(|_| stated.foreign_server.is_none())
+        {
+            error!(
+                server = other.node,
+                address = other.address,
+                cluster = other.cluster,
+                "a server of this datacenter belongs to another cluster; `callboard status` has \
+                 the remedy"
+            );
+        }
+        self.statements.update(|before| Statement {
+            udp_closed,
+            foreign_server,
+            ..before
+        });
+        self.send_statement();
     }
 
     /// Tells a random member the statement of this node again, because datagrams get lost.
@@ -221,46 +300,7 @@ impl GossipTask {
         }
         let members = &self.members;
         self.statements
-            .retain(|id| members.by_raft_id(id).is_some());
-    }
-
-    /// Decrypts a datagram and dispatches it by its first byte: to foca (SWIM), to the store of
-    /// what members state about themselves, or to the probe that measures network coordinates.
-    fn receive(&mut self, datagram: &[u8], from: SocketAddr) {
-        let Some(plain) = self.keyring.decrypt(datagram) else {
-            debug!(%from, "dropped a gossip datagram that no key of this node decrypts");
-            return;
-        };
-
-        let result = match plain.split_first() {
-            Some((&FOCA, rest)) => self.foca.handle_data(rest, &mut self.runtime),
-            Some((&STATEMENT, rest)) => return self.statements.receive(rest),
-            Some((&PROBE, rest)) => {
-                match self
-                    .probe
-                    .as_mut()
-                    .map(|probe| probe.receive(rest, StdInstant::now()))
-                {
-                    Some(ProbeResult::Reply(reply)) => self.probe_messages.push((from, reply)),
-                    Some(ProbeResult::Moved(coordinate)) => {
-                        self.outputs.coordinate.send_replace(coordinate);
-                    }
-                    Some(ProbeResult::Ignored) | None => {}
-                }
-                return;
-            }
-
-            // An unknown kind of message, as a later Callboard release may send, is ignored.
-            _ => return,
-        };
-
-        if let Err(error) = result {
-            debug!(
-                error = &error as &dyn std::error::Error,
-                %from,
-                "ignored a malformed gossip datagram"
-            );
-        }
+            .retain(|id| members.by_raft_id(id).is_some() || self.foreign.contains(id));
     }
 
     /// Sends a probe to a random member, for the network coordinates.
@@ -296,6 +336,13 @@ impl GossipTask {
             let Some((_, timer)) = self.timers.pop_first() else {
                 break;
             };
+
+            // foca now asks other members to probe, because the ping has had no response.
+            if matches!(timer, Timer::SendIndirectProbe { .. })
+                && let Some((to, ping)) = self.fallback.take_overdue_ping()
+            {
+                self.outbox.send_over_tcp(ping, to);
+            }
             if let Err(error) = self.foca.handle_timer(timer, &mut self.runtime) {
                 debug!(
                     error = &error as &dyn std::error::Error,
@@ -318,17 +365,8 @@ impl GossipTask {
                 let _ = answer.send(merged);
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
-            TaskRequest::SendStatement => {
-                // The statement is what this node announces about itself. A server sends it to
-                // every member; a client agent only to the servers.
-                let members = self.foca.iter_members().map(|it| it.id());
-                let is_server = self.foca.identity().is_server();
-                self.statement_to.extend(
-                    members
-                        .filter(|it| is_server || it.is_server())
-                        .map(|it| it.gossip),
-                );
-            }
+            TaskRequest::SendStatement => self.send_statement(),
+            TaskRequest::Datagram(datagram) => self.dispatch(&datagram, Protocol::Tcp),
             TaskRequest::AnnounceLeave(answer) => {
                 // Set first, or this node would refute its own announcement.
                 self.leaving = true;
@@ -341,6 +379,11 @@ impl GossipTask {
                     prune: false,
                 });
                 let _ = answer.send(());
+            }
+            TaskRequest::CancelLeave => {
+                self.leaving = false;
+                let name = self.foca.identity().name.clone();
+                self.broadcast(Broadcast::Stay { name });
             }
             TaskRequest::Leave(answer) => {
                 // The announcement of the leave goes out first, or others would see a failure.
@@ -357,137 +400,6 @@ impl GossipTask {
                 }
                 let _ = answer.send(());
             }
-        }
-    }
-
-    fn state(&self) -> ClusterState {
-        let sender = self.foca.identity().clone();
-        let mut members: Vec<_> = self.foca.iter_membership_state().cloned().collect();
-        if !self.leaving {
-            members.push(FocaMember::alive(sender.clone()));
-        }
-        let time = self.broadcasts.time();
-        let events = self.broadcasts.events();
-        ClusterState {
-            sender,
-            members,
-            rows: self.members.rows(),
-            time,
-            events,
-        }
-    }
-
-    /// Merges the member list and the user events of another node into those of this node. Refuses
-    /// a node of another datacenter or cluster, or one whose name a running member has.
-    fn merge(&mut self, state: ClusterState) -> Result<(), String> {
-        let ClusterState {
-            sender,
-            members,
-            rows,
-            time,
-            events,
-        } = state;
-
-        // The sender is checked before anything is merged, so a refused node leaves no trace.
-        let local = self.foca.identity();
-        if sender.datacenter != local.datacenter {
-            return Err(format!(
-                "member {} is in datacenter {}, not {}",
-                sender.name, sender.datacenter, local.datacenter
-            ));
-        }
-
-        // An empty id is that of a node that has not joined a cluster yet.
-        let cluster = |id| {
-            self.statements
-                .of(id)
-                .map(|statement| statement.cluster)
-                .unwrap_or_default()
-        };
-        let theirs = cluster(sender.raft_id);
-        let ours = cluster(local.raft_id);
-        if !theirs.is_empty() && !ours.is_empty() && theirs != ours {
-            return Err(format!(
-                "member {} belongs to the cluster {theirs}, and {} to {ours}; to move a node to \
-                 another cluster, delete its data directory",
-                sender.name, local.name
-            ));
-        }
-
-        let same_name = if sender.folded_name() == local.folded_name() {
-            Some(local)
-        } else {
-            self.members
-                .get(&sender.name)
-                .filter(|known| known.is_up())
-                .map(|known| &known.info)
-        };
-        // With the same identity or the same address, it is that member after a restart.
-        if let Some(known) = same_name
-            .filter(|known| known.raft_id != sender.raft_id && known.gossip != sender.gossip)
-        {
-            return Err(format!(
-                "the name {} is already in use by the member at {}",
-                known.name, known.gossip
-            ));
-        }
-
-        if self.members.len() == 1 {
-            // This node joins others, and must not receive their earlier events.
-            self.broadcasts.join(time);
-        }
-        self.broadcasts.witness(time);
-        self.broadcasts.receive_missed(events);
-        self.surpass_earlier_process(&members, &rows);
-        self.members.merge(rows, StdInstant::now());
-        let merged = self
-            .foca
-            .apply_many(members.into_iter(), true, &mut self.runtime);
-        self.process_notifications();
-        self.publish_members();
-        merged.map_err(|error| format!("the member list is malformed: {error}"))
-    }
-
-    /// Takes a higher incarnation than the one by which others know this node: members ignore
-    /// messages with a lower one, for example because the clock was set back since an earlier
-    /// start.
-    fn surpass_earlier_process(&mut self, members: &[FocaMember<MemberInfo>], rows: &[MemberRow]) {
-        let local = self.foca.identity();
-
-        // Entries with this node's name that are not its present identity come from earlier starts.
-        let known = members
-            .iter()
-            .map(FocaMember::id)
-            .chain(rows.iter().map(|row| &row.info));
-        let earlier =
-            known.filter(|known| known.folded_name() == local.folded_name() && *known != local);
-        let Some(highest) = earlier.map(|known| known.incarnation).max() else {
-            return;
-        };
-        if highest < local.incarnation {
-            return;
-        }
-
-        let renewed = MemberInfo {
-            incarnation: highest.saturating_add(1),
-            ..local.clone()
-        };
-        match self
-            .foca
-            .change_identity(renewed.clone(), &mut self.runtime)
-        {
-            Ok(()) => {
-                info!(
-                    incarnation = renewed.incarnation,
-                    "other members knew a later start of this node; its clock may have been set \
-                     back"
-                );
-                self.members.member_up(&renewed, StdInstant::now());
-            }
-            Err(error) => warn!(
-                error = &error as &dyn std::error::Error,
-                "renewing the incarnation failed; retrying"
-            ),
         }
     }
 
@@ -528,6 +440,7 @@ impl GossipTask {
                 }
                 OwnedNotification::MemberDown(member) => {
                     self.members.member_down(&member, now);
+                    self.fallback.forget(member.gossip);
                     if let Some(probe) = &mut self.probe {
                         probe.remove_member(&member.folded_name());
                     }
@@ -646,35 +559,7 @@ impl GossipTask {
             }
         }
 
-        // Probes go first, because their round-trip time is measured.
-        for (to, message) in std::mem::take(&mut self.probe_messages) {
-            self.send(PROBE, &message, to).await;
-        }
-
-        let statement_to = std::mem::take(&mut self.statement_to);
-        if !statement_to.is_empty() {
-            let statement = self.statements.encode_own();
-            for to in statement_to {
-                self.send(STATEMENT, &statement, to).await;
-            }
-        }
-
-        while let Some((to, packet)) = self.runtime.to_send() {
-            self.send(FOCA, &packet, to.gossip).await;
-        }
-    }
-
-    async fn send(&self, kind: u8, packet: &[u8], to: SocketAddr) {
-        let mut plain = Vec::with_capacity(packet.len() + 1);
-        plain.push(kind);
-        plain.extend_from_slice(packet);
-        if let Err(error) = self.socket.send_to(&self.keyring.encrypt(&plain), to).await {
-            debug!(
-                error = &error as &dyn std::error::Error,
-                %to,
-                "sending a gossip datagram failed"
-            );
-        }
+        self.send_queued().await;
     }
 }
 

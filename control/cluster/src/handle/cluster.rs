@@ -1,6 +1,7 @@
 //! The handle of the cluster: writes, reads with a consistency, and the state of leadership and
 //! membership.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -54,8 +55,14 @@ pub(crate) struct Shared {
     pub(crate) tokens: SharedTokens,
     pub(crate) hashes: Arc<StateHashes>,
     pub(crate) bootstrap_promise: BootstrapPromise,
+    /// Locked during a change of the voters.
+    pub(crate) voter_change: tokio::sync::Mutex<()>,
+    /// The last known names of the voters in lower case, by identity.
+    pub(crate) voter_names: Mutex<HashMap<u64, String>>,
     /// Whether this node is leaving the cluster.
     pub(crate) leaving: AtomicBool,
+    /// Locked during a leave.
+    pub(crate) leave: tokio::sync::Mutex<()>,
     /// Why this node had to stop its part in the cluster, if it had to.
     pub(crate) stop_reason: OnceLock<String>,
     /// Whether this node has had no leader for longer than an election takes.

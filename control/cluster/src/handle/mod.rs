@@ -7,6 +7,7 @@ mod leader_request;
 pub(crate) mod read_barrier;
 mod readers;
 pub(crate) mod restore;
+pub(crate) mod voter_change;
 
 pub(crate) use cluster::Shared;
 pub use cluster::{Cluster, View};

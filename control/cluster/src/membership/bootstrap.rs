@@ -1,25 +1,31 @@
-//! Starting a new cluster together with other servers (`bootstrap_expect`).
+//! Starting a new cluster: together with other servers (`bootstrap_expect`), or alone (`bootstrap`)
+//! after asking the servers to join whether they have one.
 //!
-//! The servers first find each other by gossip. The one with the lowest identity then asks each of
-//! them to promise that it starts a cluster with this list of servers and no other, and starts the
-//! cluster when all have promised. Two different lists therefore never start two clusters, even if
-//! the servers see different members.
+//! Several servers first find each other by gossip. The one with the lowest identity then asks each
+//! of them to promise that it starts a cluster with this list of servers and no other, and starts
+//! the cluster when all have promised. Two different lists therefore never start two clusters, even
+//! if the servers see different members.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use callboard_consensus::Peer;
+use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::join::join_any;
 use crate::gossip::{MemberInfo, MemberRole, MemberStatus};
 use crate::handle::Cluster;
+use crate::handle::voter_change::VoterChange;
 use crate::rpc::{InitialVoter, Lane, RequestError, decode, encode};
 
 /// How often the member list is checked for the expected servers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long another server may take to respond.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
+/// How long a server with `bootstrap` waits for the servers to join.
+const ASK_MAX: Duration = Duration::from_secs(6);
 
 impl Cluster {
     /// Promises to start a cluster with these servers and no others, for a limited time.
@@ -101,6 +107,10 @@ impl Cluster {
     /// Has every server promise to start a cluster with this list of voters and no other, then
     /// starts it.
     async fn start_with(&self, voters: Vec<(InitialVoter, SocketAddr)>) -> Result<(), String> {
+        // A promise is binding for a while, so none is asked for in vain.
+        self.ensure_no_cluster()
+            .map_err(|error| error.to_string())?;
+
         let initial_voters: Vec<InitialVoter> =
             voters.iter().map(|(voter, _)| voter.clone()).collect();
         self.promise_bootstrap(initial_voters.clone())
@@ -127,11 +137,38 @@ impl Cluster {
 
         // Only with every promise is it certain that no other list starts a second cluster.
         let voters: Vec<Peer> = initial_voters.iter().map(Peer::from).collect();
-        self.forwarder
-            .raft
-            .initialize(&voters)
+        self.change_voters(VoterChange::Start(voters))
             .await
             .map_err(|error| error.to_string())
+    }
+}
+
+/// Starts a cluster of this server alone, unless it has a log, or one of the `addresses` leads to a
+/// cluster: this may be the server that once started it, and has lost its disk since.
+pub(crate) async fn alone_unless_found(cluster: &Cluster, addresses: &[String]) {
+    if cluster.status().last_index() > 0
+        || cluster.is_voter(cluster.node_id())
+        || cluster.is_repairing()
+    {
+        return;
+    }
+
+    // A server that cannot be reached is no obstacle. The later attempts to join report it.
+    let asked = addresses.chunks(1).map(|entry| join_any(cluster, entry));
+    if tokio::time::timeout(ASK_MAX, join_all(asked))
+        .await
+        .is_err()
+    {
+        debug!("some servers to join have not responded");
+    }
+
+    let own = Peer {
+        id: cluster.node_id(),
+        address: cluster.local_member().rpc.to_string(),
+    };
+    match cluster.change_voters(VoterChange::Start(vec![own])).await {
+        Ok(()) => info!(servers = 1, "started a new cluster"),
+        Err(reason) => warn!(%reason, "not starting a cluster despite `bootstrap`"),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use callboard_consensus::Peer;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::gossip::{JoinError, Member};
 use crate::handle::Cluster;
@@ -20,6 +20,13 @@ const RESPONSE_MAX: Duration = Duration::from_secs(2);
 const REJOIN_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause after the first failed attempts to join.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
+
+/// How long a node has no leader before it tries `retry_join` again, and how often it looks. Each
+/// node adds up to half of that, so that they do not all ask at once.
+const LEADERLESS_MAX: Duration = Duration::from_secs(10);
+const LEADER_LOOK: Duration = Duration::from_secs(2);
+/// How often a server that is a cluster by itself tries `retry_join`, and may meet another one.
+const SOLE_SERVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How many known members are tried at a time.
 const MEMBERS_PER_ROUND: usize = 3;
@@ -134,13 +141,11 @@ async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
     cluster.forwarder.raft.shutdown().await;
 }
 
-/// Joins a cluster at one of several addresses, and retries until this node knows its leader. Nodes
-/// that start together may at first find only each other. Returns false after `attempts_max` failed
-/// attempts without any member. An entry `exec=COMMAND` is run again for each attempt.
+/// Joins a cluster at one of several addresses, and does so again whenever this node has had no
+/// leader for long: all servers may have been replaced. Names are resolved, and an entry
+/// `exec=COMMAND` is run, for each attempt.
 ///
-/// Names and members often appear a moment after the start, so the pause grows with the time spent,
-/// up to `interval`. Only one attempt per `interval` counts, so that the early ones do not make the
-/// node give up sooner.
+/// Returns true when stopped, and false after `attempts_max` failed attempts at the start.
 pub async fn retry_join(
     cluster: Cluster,
     addresses: Vec<String>,
@@ -148,33 +153,89 @@ pub async fn retry_join(
     attempts_max: Option<u64>,
     stop: CancellationToken,
 ) -> bool {
+    let joining = async {
+        let mut has_found_member = false;
+        loop {
+            let join = join_until_led(
+                &cluster,
+                &addresses,
+                interval,
+                attempts_max,
+                has_found_member,
+            );
+            if !join.await? {
+                return Ok(());
+            }
+            has_found_member = true;
+            until_leaderless(&cluster, &addresses).await;
+            info!("this node has had no leader for a while; trying retry_join again");
+        }
+    };
+    match stop.run_until_cancelled(joining).await {
+        Some(Err(duplicate)) => {
+            stop_consensus(&cluster, &duplicate).await;
+            true
+        }
+        Some(Ok(())) => false,
+        None => true,
+    }
+}
+
+/// Waits until this node has had no leader for `LEADERLESS_MAX`.
+async fn until_leaderless(cluster: &Cluster, addresses: &[String]) {
+    let patience = LEADERLESS_MAX.mul_f64(1.0 + fastrand::f64() / 2.0);
+    let mut led_at = Instant::now();
+    let mut tried_at = Instant::now();
+    while led_at.elapsed() < patience {
+        tokio::time::sleep(LEADER_LOOK).await;
+
+        // It may have started its cluster only because the others were unreachable.
+        if cluster.forwarder.is_alone() && tried_at.elapsed() >= SOLE_SERVER_INTERVAL {
+            tried_at = Instant::now();
+            if let Err(error) = join_any(cluster, addresses).await {
+                debug!(error = &error as &dyn std::error::Error, "found no member");
+            }
+        }
+        if !cluster.leader_address().is_empty() || cluster.is_leaving() {
+            led_at = Instant::now();
+        }
+    }
+}
+
+/// Tries the addresses until this node knows a leader: nodes that start together may at first find
+/// only each other. Returns false after `attempts_max` failed attempts without any member. Fails
+/// only with [`JoinError::Duplicate`].
+///
+/// Names and members often appear a moment after the start, so the pause grows with the time spent,
+/// up to `interval`. Only one attempt per `interval` counts, so that the early ones do not make the
+/// node give up sooner.
+async fn join_until_led(
+    cluster: &Cluster,
+    addresses: &[String],
+    interval: Duration,
+    attempts_max: Option<u64>,
+    mut has_found_member: bool,
+) -> Result<bool, JoinError> {
     let begun = Instant::now();
     let mut attempts = 0;
     // When the last failure was counted against `attempts_max`.
     let mut counted = None::<Instant>;
     let mut reported_no_leader = begun;
-    let mut has_found_member = false;
     let knows_leader = || !cluster.leader_address().is_empty();
 
     while !(has_found_member && (knows_leader() || cluster.is_leaving())) {
-        let attempt = join_any(&cluster, &addresses);
-        let Some(joined) = stop.run_until_cancelled(attempt).await else {
-            return true;
-        };
+        let joined = join_any(cluster, addresses).await;
 
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
         let has_reached_node = joined.is_ok() || has_found_member;
         match joined {
-            Ok(()) if knows_leader() => return true,
+            Ok(()) if knows_leader() => return Ok(true),
             Ok(()) => {
                 // An address may be this node's own, which always responds.
                 has_found_member |= cluster.members().iter().count() > 1;
                 debug!(retry_in = ?pause, "joined, but no leader is known yet");
             }
-            Err(error @ JoinError::Duplicate { .. }) => {
-                stop_consensus(&cluster, &error).await;
-                return true;
-            }
+            Err(error @ JoinError::Duplicate { .. }) => return Err(error),
             Err(error) if has_found_member || counted.is_some_and(|at| at.elapsed() < interval) => {
                 debug!(
                     error = &error as &dyn std::error::Error,
@@ -191,7 +252,7 @@ pub async fn retry_join(
                 attempts += 1;
                 counted = Some(Instant::now());
                 if attempts_max.is_some_and(|max| attempts >= max) {
-                    return false;
+                    return Ok(false);
                 }
             }
         }
@@ -207,15 +268,13 @@ pub async fn retry_join(
             );
         }
 
-        tokio::select! {
-            () = stop.cancelled() => return true,
-            () = tokio::time::sleep(pause) => {}
-        }
+        tokio::time::sleep(pause).await;
     }
-    true
+    Ok(true)
 }
 
-async fn join_any(cluster: &Cluster, entries: &[String]) -> Result<(), JoinError> {
+/// Joins the members at all addresses. Succeeds if one responds.
+pub(super) async fn join_any(cluster: &Cluster, entries: &[String]) -> Result<(), JoinError> {
     let mut last = None;
     let mut joined = false;
     for entry in entries {
@@ -229,9 +288,11 @@ async fn join_any(cluster: &Cluster, entries: &[String]) -> Result<(), JoinError
 
         for address in &addresses {
             match cluster.gossip.join(address).await {
-                // A client agent follows the cluster that it finds first; the others may be of
-                // another one.
-                Ok(()) if cluster.is_client_agent() => return Ok(()),
+                // A client agent follows the servers that it finds first; the others may be of
+                // another cluster.
+                Ok(()) if cluster.is_client_agent() && !cluster.other_servers_up().is_empty() => {
+                    return Ok(());
+                }
                 Ok(()) => joined = true,
                 Err(error @ JoinError::Duplicate { .. }) => return Err(error),
                 Err(error) => last = Some(error),

@@ -1,9 +1,9 @@
-//! Leaving the cluster: this node, gracefully, or another member on an operator's request.
+//! Leaving the cluster gracefully.
 //!
 //! A leaving node announces it first, so that the leader does not register it again. It then gives
 //! up leadership, has itself removed from the Raft cluster and the catalog, and declares itself
-//! down. Each step has a short time limit, because a process that receives a termination signal
-//! must end.
+//! down. A voter that the others need stays instead. Each step has a time limit, because a process
+//! that receives a termination signal must end.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,45 +11,167 @@ use std::time::Duration;
 use callboard_proto::NodeName;
 use tracing::{info, warn};
 
-use crate::gossip::{Broadcast, JoinError, Member, MemberStatus};
+use crate::error::Error;
+use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
-use crate::leader_term::LeaderTerm;
-use crate::rpc::{LeaderRequest, RequestError};
+use crate::rpc::LeaderRequest;
+use crate::rpc::quorum::{NoMajority, Quorum};
 
 /// How long each step may take.
 const STEP_MAX: Duration = Duration::from_secs(2);
+/// How long the removal of a voter may take, which waits for the other voters and other removals.
+const VOTER_REMOVAL_MAX: Duration = Duration::from_secs(8);
 /// The time for sending the last datagrams.
 const LINGER: Duration = Duration::from_millis(250);
 
-/// Why a member was not ordered to leave. Nothing changed.
+/// How a node has left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Left {
+    /// It has no vote that another server counts on.
+    Wholly,
+    /// No leader has taken its vote, so the other servers may still need its data.
+    WithVote,
+}
+
+/// Why a voter stays in the cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum ForceLeaveError {
-    /// No member has the name.
-    #[error("agent: No node found with name '{0}'")]
-    Unknown(String),
-    /// This node is stopping.
+pub enum LeaveError {
+    /// The other voters need it.
     #[error(transparent)]
-    Stopping(#[from] JoinError),
+    NoMajority(#[from] NoMajority),
+    /// It leads, and has no successor.
+    #[error("no other voter has taken over leadership; wait until `callboard status` shows one")]
+    NoSuccessor,
+    /// It has no leader that could take its vote.
+    #[error("there is no leader that could take its vote; `callboard status` says why")]
+    NoLeader,
+    /// The leader has refused, or not confirmed the removal.
+    #[error("{0}")]
+    NotRemoved(String),
 }
 
 impl Cluster {
-    /// Leaves the cluster. When this returns, the other members know, or have not responded in
-    /// time; the process can end.
-    pub async fn leave(&self) {
-        if self.shared.leaving.swap(true, Ordering::Relaxed) {
-            return;
+    /// Leaves the cluster. When this succeeds, the other members know, or have not responded in
+    /// time; the process can end. With `force`, a voter leaves even if it cannot give up its vote.
+    ///
+    /// # Errors
+    /// If this node keeps its vote while other servers run. It stays a member.
+    pub async fn leave(&self, force: bool) -> Result<Left, LeaveError> {
+        let _turn = self.shared.leave.lock().await;
+        if self.is_leaving() {
+            return Ok(Left::Wholly);
         }
 
         // Without another member up, there is none to tell or to hand over to.
-        let alone = !self
-            .members()
+        let own = self.node_id();
+        let members = self.members();
+        if !members
             .iter()
-            .any(|member| member.is_up() && member.info.raft_id != self.node_id());
-        if alone {
-            return;
+            .any(|it| it.is_up() && it.info.raft_id != own)
+        {
+            self.shared.leaving.store(true, Ordering::Relaxed);
+            return Ok(self.left_without_removal());
+        }
+
+        let left = match self.step_out().await {
+            Ok(()) => Left::Wholly,
+            Err(error) if !self.is_voter(own) => {
+                info!(
+                    error = &error as &dyn std::error::Error,
+                    "the leader did not confirm the leave; it will remove this node when gossip \
+                     reports it"
+                );
+                Left::Wholly
+            }
+            Err(error) if !force && self.has_running_peers().await => {
+                if self.shared.leaving.swap(false, Ordering::Relaxed) {
+                    self.gossip.cancel_leave().await;
+                }
+                return Err(error);
+            }
+            Err(error) => {
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "leaving without giving up the vote; keep the data directory"
+                );
+                self.announce_leave().await;
+                self.left_without_removal()
+            }
+        };
+
+        // The last datagrams must be sent before the process ends.
+        if self.gossip.leave().await.is_ok() {
+            tokio::time::sleep(LINGER).await;
+        }
+        Ok(left)
+    }
+
+    fn left_without_removal(&self) -> Left {
+        if self.is_voter(self.node_id()) && !self.status.borrow().is_only_voter() {
+            Left::WithVote
+        } else {
+            Left::Wholly
+        }
+    }
+
+    /// Announces the leave, and has this node removed.
+    async fn step_out(&self) -> Result<(), LeaveError> {
+        // The leader's gate decides. Asking first spares a leader that must stay its handover.
+        let is_voter = self.is_voter(self.node_id());
+        if is_voter && !self.status.borrow().is_only_voter() {
+            self.check_own_removal().await?;
         }
 
         // The announcement comes first, or the leader would add this node again after its removal.
+        self.announce_leave().await;
+
+        // A leader first hands over, so that its removal needs no election.
+        if self.is_leader() && !self.resign().await {
+            return Err(LeaveError::NoSuccessor);
+        }
+        let time_limit = if is_voter {
+            VOTER_REMOVAL_MAX
+        } else {
+            STEP_MAX
+        };
+        self.ask_for_own_removal(time_limit).await
+    }
+
+    async fn check_own_removal(&self) -> Result<(), LeaveError> {
+        let has_leader = || !self.leader_address().is_empty();
+        let mut status = self.status.clone();
+        let elected = async { while !has_leader() && status.changed().await.is_ok() {} };
+        if tokio::time::timeout(STEP_MAX, elected).await.is_err() && !has_leader() {
+            return Err(LeaveError::NoLeader);
+        }
+
+        // A leader of an earlier release does not tell who responds.
+        let Some(quorum) = self.quorum().await.filter(Quorum::is_led) else {
+            return Ok(());
+        };
+        let own = &self.shared.local.node_id;
+        let after = quorum.without(|voter| voter.id == *own);
+        if !after.voters.is_empty() {
+            after.ensure_majority()?;
+        }
+        Ok(())
+    }
+
+    /// Whether another server of the Raft cluster runs, and may be left without a majority.
+    async fn has_running_peers(&self) -> bool {
+        let own = &self.shared.local;
+        let responds = |raft_id| raft_id != own.raft_id && self.responds(raft_id);
+        if self.servers().iter().any(|it| responds(it.raft_id)) {
+            return true;
+        }
+        let voters = self.quorum().await.unwrap_or_default().voters;
+        voters.iter().any(|it| it.responds && it.id != own.node_id)
+    }
+
+    async fn announce_leave(&self) {
+        if self.shared.leaving.swap(true, Ordering::Relaxed) {
+            return;
+        }
         if let Err(error) = self.gossip.announce_leave().await {
             warn!(
                 error = &error as &dyn std::error::Error,
@@ -57,45 +179,27 @@ impl Cluster {
                  failed"
             );
         }
-
-        // A leader first hands over, so that its removal needs no election.
-        if self.is_leader() && !self.resign().await {
-            warn!(
-                "no other voter took over leadership; this node remains a member of the Raft \
-                 cluster"
-            );
-        } else {
-            self.ask_for_own_removal().await;
-        }
-
-        // The last datagrams must be sent before the process ends.
-        if self.gossip.leave().await.is_ok() {
-            tokio::time::sleep(LINGER).await;
-        }
     }
 
     /// Has the leader remove this node from the Raft cluster and the catalog.
-    ///
-    /// The wait is limited, because the process must end. Without a confirmation the leader
-    /// removes the node once gossip reports that it has left, provided that the other voters are
-    /// a quorum without it.
-    async fn ask_for_own_removal(&self) {
+    async fn ask_for_own_removal(&self, time_limit: Duration) -> Result<(), LeaveError> {
         let local = &self.shared.local;
         let node = NodeName::parse(&local.name)
             .ok()
             .map(|name| (name, local.node_id.clone()));
-        let removed = self.ask_leader(LeaderRequest::RemoveMember {
+        let removal = self.ask_leader(LeaderRequest::RemoveMember {
             raft_id: local.raft_id,
             node,
         });
 
-        let message = "the leader did not confirm the leave; it will remove this node when \
-    gossip reports it";
-        match tokio::time::timeout(STEP_MAX, removed).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => info!(error = &error as &dyn std::error::Error, "{message}"),
-            Err(_elapsed) => info!(error = "timeout", "{message}"),
-        }
+        let reason = match tokio::time::timeout(time_limit, removal).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(Error::NoLeader)) => return Err(LeaveError::NoLeader),
+            Ok(Err(Error::Forwarded(reason))) => reason.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_elapsed) => format!("the leader has not responded within {time_limit:?}"),
+        };
+        Err(LeaveError::NotRemoved(reason))
     }
 
     /// Has the leader remove this node once gossip finds it down. A node that starts again before
@@ -136,18 +240,23 @@ impl Cluster {
         true
     }
 
-    /// Transfers leadership to a voter that is up: the given one, or else the one with the most log
-    /// entries. Returns whether another node leads afterwards.
+    /// Transfers leadership to a voter that responds: the given one, or else the one with the most
+    /// log entries, if possible one that is not leaving. Returns whether another node leads
+    /// afterwards.
     pub(crate) async fn transfer_leadership(&self, to: Option<u64>) -> bool {
         let members = self.members();
+        let stays = |id| {
+            members
+                .by_raft_id(id)
+                .is_some_and(|it| it.status == MemberStatus::Alive)
+        };
         let target = {
             let status = self.status.borrow();
-            let up = |id: u64| members.by_raft_id(id).is_some_and(Member::is_up);
             let wanted = |id: u64| to.is_none_or(|to| to == id);
-            let eligible = |id: u64| id != status.node_id && up(id) && wanted(id);
+            let eligible = |id: u64| id != status.node_id && self.responds(id) && wanted(id);
             let voters = status.voters.iter().filter(|voter| eligible(voter.id));
             voters
-                .max_by_key(|voter| status.matched.get(&voter.id).copied().unwrap_or(0))
+                .max_by_key(|voter| (stays(voter.id), status.matched.get(&voter.id).copied()))
                 .map(|voter| voter.id)
         };
         let Some(target) = target else { return false };
@@ -159,103 +268,5 @@ impl Cluster {
         let transferred =
             status.wait_for(|status| status.leader.as_ref().is_some_and(|leader| leader.id != id));
         matches!(tokio::time::timeout(STEP_MAX, transferred).await, Ok(Ok(_)))
-    }
-
-    /// Orders a member to leave. A member that is up announces shortly afterwards that it stays; a
-    /// failed one counts as having left.
-    ///
-    /// # Errors
-    /// [`ForceLeaveError::Unknown`] when no member has the name.
-    pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
-        let members = self.members();
-        let member = members
-            .get(name)
-            .ok_or_else(|| ForceLeaveError::Unknown(name.to_owned()))?;
-        let name = member.info.name.clone();
-        let incarnation = member.info.incarnation;
-        let mut members = self.gossip.subscribe();
-        self.gossip
-            .broadcast(Broadcast::Leave {
-                name: name.clone(),
-                incarnation,
-                prune,
-            })
-            .await?;
-        // The caller must see the new status in its next request.
-        let updated = members.wait_for(|members| {
-            members.get(&name).is_none_or(|member| {
-                !matches!(member.status, MemberStatus::Alive | MemberStatus::Failed)
-            })
-        });
-        // The leave has been broadcast, so a timeout is no failure.
-        let _ = tokio::time::timeout(STEP_MAX, updated).await;
-        Ok(())
-    }
-}
-
-impl LeaderTerm {
-    /// Removes a member: marks it as leaving in gossip, removes it from the Raft
-    /// cluster, and deregisters its node from the catalog if `node` gives its name and node id.
-    pub(crate) async fn remove_member(
-        &self,
-        raft_id: u64,
-        node: Option<(NodeName, String)>,
-    ) -> Result<(), RequestError> {
-        let member = self.gossip().members().by_raft_id(raft_id).cloned();
-        if let Some(member) = member.filter(|member| member.status == MemberStatus::Alive) {
-            // The member's own announcement may not have arrived; without one, the leader would
-            // admit it again.
-            let name = member.info.name.clone();
-            let incarnation = member.info.incarnation;
-            let leave = Broadcast::Leave {
-                name,
-                incarnation,
-                prune: false,
-            };
-            let mut members = self.gossip().subscribe();
-            self.gossip()
-                .broadcast(leave)
-                .await
-                .map_err(|error| RequestError::Failed(error.to_string()))?;
-            let updated = members.wait_for(|members| {
-                members
-                    .by_raft_id(raft_id)
-                    .is_none_or(|member| member.status != MemberStatus::Alive)
-            });
-            // The leave has been broadcast, so a timeout is no failure.
-            let _ = tokio::time::timeout(STEP_MAX, updated).await;
-        }
-
-        self.remove_from_raft(raft_id).await?;
-        let Some((node, id)) = node else {
-            return Ok(());
-        };
-        let registry = self.registry();
-        // The id is compared, because another node may have taken the name.
-        if registry.node(&node).is_some_and(|row| *row.id == *id) {
-            self.deregister_member(&node).await?;
-        }
-        Ok(())
-    }
-
-    /// Removes a node from the Raft cluster, unless it is unknown there or the only voter.
-    pub(crate) async fn remove_from_raft(&self, raft_id: u64) -> Result<(), RequestError> {
-        let (known, last) = {
-            let status = self.status();
-            let contains =
-                |peers: &[callboard_consensus::Peer]| peers.iter().any(|peer| peer.id == raft_id);
-            let voter = contains(&status.voters);
-            (
-                voter || contains(&status.learners),
-                voter && status.voters.len() == 1,
-            )
-        };
-        if !known || last {
-            return Ok(());
-        }
-        self.raft()
-            .remove(raft_id)
-            .await
-            .map_err(|error| RequestError::from(&error))
     }
 }

@@ -2,7 +2,8 @@
 //! servers are.
 //!
 //! `gossip` finds the members. The leader makes the Raft configuration (`autopilot`) and the
-//! catalog (`reconcile`) match them.
+//! catalog (`reconcile`) match them. `quorum` tells which voters respond, and by that the `gate`
+//! decides on every change of the voters.
 
 pub(crate) mod autopilot;
 pub(crate) mod bootstrap;
@@ -10,10 +11,13 @@ pub(crate) mod cluster_id;
 pub(crate) mod coordinates;
 pub(crate) mod deregister_member;
 pub(crate) mod former_address;
+pub(crate) mod gate;
 pub(crate) mod health;
 pub(crate) mod join;
 pub(crate) mod known_members;
 pub(crate) mod leave;
+pub(crate) mod quorum;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
+pub(crate) mod removal;
 pub(crate) mod servers;

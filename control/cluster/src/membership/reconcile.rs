@@ -20,6 +20,7 @@ use super::autopilot::{self, Action};
 use crate::error::Error;
 use crate::gossip::{Broadcast, Member, MemberInfo, MemberList, MemberRole, MemberStatus};
 use crate::handle::Cluster;
+use crate::handle::voter_change::VoterChange;
 use crate::identity::{
     ALIVE, CONSUL_SERVICE, NOT_LIVE, alive_check, node_row, serf_health, server_instance,
 };
@@ -44,19 +45,17 @@ struct Memory {
     previous: HashMap<String, MemberInfo>,
     /// Since when each member is known, by identity.
     first_seen: HashMap<u64, Instant>,
-    /// The last known names of the voters, by identity.
-    voter_names: HashMap<u64, String>,
 }
 
-impl Memory {
-    /// Every node does this, because a voter may have left the member list before this one leads.
-    fn note_voter_names(&mut self, members: &MemberList, status: &Status) {
-        let names = members
-            .iter()
-            .map(|member| (member.info.raft_id, member.info.folded_name()));
-        self.voter_names.extend(names);
-        self.voter_names
-            .retain(|id, _| status.voters.iter().any(|voter| voter.id == *id));
+/// Every node does this, because a voter may have left the member list before its name is needed.
+fn note_voter_names(cluster: &Cluster, members: &MemberList) {
+    let status = cluster.status();
+    let mut names = cluster.shared.voter_names.lock();
+    names.retain(|id, _| status.voters.iter().any(|voter| voter.id == *id));
+    for voter in &status.voters {
+        if let Some(member) = members.by_raft_id(voter.id) {
+            names.insert(voter.id, member.info.folded_name());
+        }
     }
 }
 
@@ -76,7 +75,7 @@ pub(crate) async fn run(
         // Every node needs the addresses; only the leader changes anything.
         let members = member_list.borrow_and_update().clone();
         update_addresses(&cluster, &members);
-        memory.note_voter_names(&members, &cluster.status());
+        note_voter_names(&cluster, &members);
 
         let complete = if let Some(term) = term.as_ref().filter(|term| !term.is_over()) {
             round_as_leader(
@@ -186,7 +185,7 @@ async fn round_as_leader(
             "writing the initial autopilot settings failed; retrying",
         );
     }
-    complete &= run_autopilot(term, members, &memory.voter_names).await;
+    complete &= run_autopilot(term, members).await;
 
     // A new leader may have just started, so its member list counts as complete only after a while.
     if leading_since.elapsed() > GRACE {
@@ -199,11 +198,7 @@ async fn round_as_leader(
 }
 
 /// Promotes or removes a server if `autopilot` says so. Returns whether nothing is left to do now.
-async fn run_autopilot(
-    term: &LeaderTerm,
-    members: &MemberList,
-    names: &HashMap<u64, String>,
-) -> bool {
+async fn run_autopilot(term: &LeaderTerm, members: &MemberList) -> bool {
     let registry = term.registry();
     let Some(row) = registry.autopilot() else {
         return false;
@@ -213,7 +208,8 @@ async fn run_autopilot(
     }
 
     let status = term.status();
-    let replaced = autopilot::replaced_voters(&status, members, names);
+    let names = term.voter_names();
+    let replaced = autopilot::replaced_voters(&status, members, &names);
     let name = |id| {
         members
             .by_raft_id(id)
@@ -222,12 +218,14 @@ async fn run_autopilot(
     };
 
     // One change at a time: after each, the next round decides on the new state.
-    match autopilot::next_action(&status, members, &row.settings, &replaced, Instant::now()) {
+    let responds = |id| term.responds(id);
+    let now = Instant::now();
+    match autopilot::next_action(&status, members, &row.settings, &replaced, responds, now) {
         None => true,
         Some(Action::Promote(id)) => {
             info!(server = name(id), "promoting a server to voter");
             succeeded(
-                term.raft().promote(id).await,
+                term.change_voters(VoterChange::Promote(id)).await,
                 "promoting a server failed; retrying",
             );
             false
@@ -307,18 +305,18 @@ async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
         return update_address(term, info).await;
     }
 
-    // Two servers with `bootstrap` have each begun a log of their own, and the two cannot be
-    // merged.
-    let own_role = term.local_member().role;
-    if let (
-        MemberRole::Server {
-            bootstrap: true, ..
-        },
-        MemberRole::Server {
-            bootstrap: true, ..
-        },
-    ) = (own_role, info.role)
-    {
+    // Two servers with `bootstrap` may each have begun a log of their own. One of release 0.3.0
+    // does not state its cluster.
+    let has_bootstrap = |role| {
+        matches!(
+            role,
+            MemberRole::Server {
+                bootstrap: true,
+                ..
+            }
+        )
+    };
+    if stated.is_none() && has_bootstrap(term.local_member().role) && has_bootstrap(info.role) {
         warn!(
             server = info.name,
             "not adding a server to the Raft cluster: it is configured to start its own cluster, \
@@ -327,11 +325,7 @@ async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
         return true;
     }
 
-    let theirs = term
-        .gossip()
-        .statement(info.raft_id)
-        .map(|statement| statement.cluster)
-        .unwrap_or_default();
+    let theirs = stated.unwrap_or_default().cluster;
     if !theirs.is_empty() && theirs != term.cluster_id() {
         warn!(
             member = info.name,

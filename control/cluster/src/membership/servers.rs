@@ -1,9 +1,11 @@
 //! Listing the servers of the Raft cluster, removing one, and transferring leadership.
 
+use std::net::SocketAddr;
+
 use callboard_consensus::{Peer, Status};
 
 use crate::error::Error;
-use crate::gossip::MemberList;
+use crate::gossip::{MemberInfo, MemberList};
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
 use crate::rpc::server_info::ServerInfo;
@@ -34,7 +36,7 @@ impl Cluster {
         voters.chain(learners).collect()
     }
 
-    fn server_info(
+    pub(super) fn server_info(
         &self,
         peer: &Peer,
         voter: bool,
@@ -63,10 +65,42 @@ impl Cluster {
         }
     }
 
+    /// The other servers that gossip finds up, without those of another cluster.
+    pub(crate) fn other_servers_up(&self) -> Vec<MemberInfo> {
+        let members = self.members();
+        let up = members.iter().filter(|member| member.is_up());
+        up.map(|member| &member.info)
+            .filter(|info| info.is_server() && info.raft_id != self.node_id())
+            .filter(|info| !self.gossip.is_foreign(info.raft_id))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether a server has stated that it is [cut off](Self::is_cut_off).
+    #[must_use]
+    pub fn lacks_leader(&self, raft_id: u64) -> bool {
+        let stated = self.gossip.statement(raft_id);
+        stated.is_some_and(|stated| stated.lacks_leader)
+    }
+
+    /// The addresses of the other servers that are up and not cut off, in a random order. The leader
+    /// comes last, because a node needs these when it cannot reach the leader.
+    #[must_use]
+    pub fn servers_with_leader(&self) -> Vec<SocketAddr> {
+        let mut servers = self.other_servers_up();
+        servers.retain(|server| !self.lacks_leader(server.raft_id));
+        fastrand::shuffle(&mut servers);
+
+        let leader = self.forwarder.leader_id();
+        servers.sort_by_key(|server| Some(server.raft_id) == leader);
+        servers.iter().map(|server| server.rpc).collect()
+    }
+
     /// Removes a server from the Raft cluster.
     ///
     /// # Errors
-    /// See [`Error`] for whether the removal took effect.
+    /// [`Error::Forwarded`] with the reason, if the other voters need this one. See [`Error`] for
+    /// whether the removal took effect.
     pub async fn remove_server(&self, raft_id: u64) -> Result<(), Error> {
         self.ask_leader(LeaderRequest::RemoveMember {
             raft_id,

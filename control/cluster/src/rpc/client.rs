@@ -26,9 +26,10 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::detour::DetourSlot;
 use super::pooled::PooledConnection;
 use super::tls::{RpcTls, connect};
-use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
+use super::wire::{AGENT, FOR_LEADER, NO_QUORUM, PARTIES, Parties, TOKEN};
 use crate::gossip::Gossip;
 use crate::http2::{Body, Sender, whole_body};
 use crate::refusals::Refusals;
@@ -37,6 +38,8 @@ use crate::tokens::secret::Secret;
 
 /// How long connecting may take, TLS included.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// After this time without a response, the way to the other node is in doubt.
+const DOUBT_AFTER: Duration = Duration::from_secs(1);
 /// The longest response, in bytes.
 pub(super) const RESPONSE_MAX: usize = 64 << 20;
 /// The maximum number of idle connections per address and lane.
@@ -126,6 +129,7 @@ impl PeerAddresses {
 #[derive(Clone)]
 pub(crate) struct RpcClient {
     pub(crate) addresses: PeerAddresses,
+    pub(crate) detour: DetourSlot,
     idle: Arc<Mutex<Idle>>,
     dialer: Arc<dyn Dialer>,
     tls: Option<RpcTls>,
@@ -144,6 +148,7 @@ impl RpcClient {
     pub(crate) fn new(dialer: Arc<dyn Dialer>, tls: Option<RpcTls>) -> RpcClient {
         RpcClient {
             addresses: PeerAddresses::default(),
+            detour: DetourSlot::default(),
             dialer,
             idle: Arc::default(),
             tls,
@@ -275,7 +280,8 @@ impl RpcClient {
             self.address(&mut request, to);
             successful(
                 address,
-                self.request(address, lane, request, timeout).await?,
+                self.request_directly(address, lane, request, timeout)
+                    .await?,
             )
         };
         sent.await.map_err(|error| self.refused(&error))
@@ -295,8 +301,42 @@ impl RpcClient {
         successful(to, self.request(to, Lane::General, request, timeout).await?)
     }
 
-    /// Sends a request and returns the response, whatever its status.
+    /// Sends a request and returns the response, whatever its status. One for the leader takes the
+    /// detour, if there is one.
     pub(crate) async fn request(
+        &self,
+        to: SocketAddr,
+        lane: Lane,
+        mut request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, RpcError> {
+        let through = self.detour.to(to);
+        if through.is_some() {
+            let mark = HeaderValue::from_static("true");
+            request.headers_mut().insert(FOR_LEADER, mark);
+        }
+
+        // On a cut link, an open connection hangs without an error.
+        let superseded = async {
+            tokio::time::sleep(DOUBT_AFTER).await;
+            self.detour.doubt();
+            self.detour.until_needed(to).await;
+        };
+        let response = tokio::select! {
+            biased;
+            response = self.request_directly(through.unwrap_or(to), lane, request, timeout) => {
+                response
+            }
+            () = superseded, if through.is_none() => {
+                let reason = "the link is cut".to_owned();
+                Err(RpcError::NoResponse { to, reason })
+            }
+        };
+        response.inspect_err(|_| self.detour.doubt())
+    }
+
+    /// As [`Self::request`], but never by a detour.
+    pub(crate) async fn request_directly(
         &self,
         to: SocketAddr,
         lane: Lane,
@@ -380,6 +420,17 @@ impl RpcClient {
             }
         }
         Ok(response)
+    }
+
+    /// Whether a node accepts connections. This costs it no TLS handshake.
+    pub(crate) async fn can_connect(&self, to: SocketAddr) -> bool {
+        let connecting = tokio::time::timeout(CONNECT_MAX, self.dialer.connect(to));
+        matches!(connecting.await, Ok(Ok(_)))
+    }
+
+    /// Closes the idle connections to an address.
+    pub(crate) fn close_idle(&self, to: SocketAddr) {
+        self.idle.lock().retain(|(address, _), _| *address != to);
     }
 
     /// Opens a connection.
@@ -485,7 +536,7 @@ impl RpcClient {
 }
 
 /// Adds the token that the other node checks.
-pub(super) fn add_token(
+pub(crate) fn add_token(
     to: SocketAddr,
     token: Option<&Secret>,
     headers: &mut HeaderMap,
@@ -500,7 +551,7 @@ pub(super) fn add_token(
     Ok(())
 }
 
-pub(super) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<B>, RpcError> {
+pub(crate) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<B>, RpcError> {
     let request = Request::builder().method(Method::POST).uri(path).body(body);
     request.map_err(|error| RpcError::NotSent {
         to,
@@ -509,7 +560,7 @@ pub(super) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<
 }
 
 /// The body of a successful response.
-pub(super) fn successful(to: SocketAddr, response: Response<Bytes>) -> Result<Bytes, RpcError> {
+pub(crate) fn successful(to: SocketAddr, response: Response<Bytes>) -> Result<Bytes, RpcError> {
     let status = response.status();
     let body = response.into_body();
     match status {
@@ -557,7 +608,8 @@ impl Transport for RpcClient {
                 }
                 successful(
                     address,
-                    self.request(address, lane, request, timeout).await?,
+                    self.request_directly(address, lane, request, timeout)
+                        .await?,
                 )
             };
             sent.await

@@ -19,6 +19,7 @@
 //! | `/internal/http/…` | an HTTP request that a client sent to an agent | client agents |
 //! | `/envoy.service.discovery.v3.…` | an xDS stream that a client opened at an agent | client agents |
 //! | `/internal/certificate` | a request for the certificate of a client agent | callers with the gossip key and `node:write` |
+//! | `/internal/quorum` | which voters respond | servers and client agents |
 //! | `/internal/gossip` | the gossip address of a node | servers and client agents |
 //!
 //! With TLS and `verify_server_hostname`, a server is a caller whose certificate has the servers'
@@ -31,17 +32,19 @@ pub(crate) mod caller;
 pub(crate) mod certificate_issuer;
 mod client;
 mod convert;
+pub(crate) mod detour;
 pub(crate) mod leader_memory;
 mod multiplexed;
 mod pooled;
+pub(crate) mod quorum;
 pub(crate) mod server_info;
 pub(crate) mod tls;
 mod wire;
 
-pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
+pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError, add_token, message, successful};
 pub use tls::RpcTls;
 pub(crate) use wire::{
-    AGENT, CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult,
-    NO_QUORUM, PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode, decode_result, encode,
-    encode_result,
+    AGENT, CommittedWrite, FOR_LEADER, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse,
+    LeaderResult, NO_QUORUM, PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode,
+    decode_result, encode, encode_result,
 };

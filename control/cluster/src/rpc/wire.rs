@@ -26,6 +26,8 @@ pub(crate) const AGENT: HeaderName = HeaderName::from_static("x-callboard-agent"
 pub(crate) const TOKEN: HeaderName = HeaderName::from_static("x-callboard-token");
 /// The header of a Raft message whose sender leads without contact to a quorum.
 pub(crate) const NO_QUORUM: HeaderName = HeaderName::from_static("x-callboard-no-quorum");
+/// The header of a request whose sender cannot reach the leader. The receiver passes it on.
+pub(crate) const FOR_LEADER: HeaderName = HeaderName::from_static("x-callboard-for-leader");
 /// The response header with the log index up to which the agent must apply entries to show the
 /// effect of a request.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("x-callboard-log-index");

@@ -13,18 +13,20 @@ use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::handlers::{NOT_SERVED, RpcHandlers};
+use super::pass_on;
 use crate::acl::Secret;
 use crate::agent::observer;
 use crate::comparison::member;
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
+use crate::membership::quorum;
 use crate::refusals::Refusals;
 use crate::rpc::access_control::Agent;
 use crate::rpc::caller::{Caller, Role};
 use crate::rpc::{
-    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties,
-    ReadGuarantee, RequestError, TOKEN, decode, encode, encode_result,
+    AGENT, CommittedWrite, FOR_LEADER, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM,
+    PARTIES, Parties, ReadGuarantee, RequestError, TOKEN, decode, encode, encode_result,
 };
 use crate::write::leader_forwarding::Leader;
 use crate::write::log_entry;
@@ -185,6 +187,28 @@ async fn answer(
     }
     let body = read_body(body).await?;
 
+    // The role is checked before a request is passed on, with the certificate of this server.
+    if is_errand(path) && caller.role == Role::Agent {
+        let request = LeaderRequest::read(&body).map_err(malformed)?;
+        if !cluster.is_for_agents(&request) {
+            return Err(servers_only("this request"));
+        }
+    }
+    if parts.headers.contains_key(FOR_LEADER)
+        && cluster.is_server()
+        && needs_leader(path)
+        && let Some(leader) = cluster.forwarder.remote_leader()
+    {
+        return Box::pin(pass_on::to_leader(
+            cluster,
+            leader.address,
+            agent,
+            path,
+            body,
+        ))
+        .await;
+    }
+
     if let Some(name) = path.strip_prefix("/internal/raft/") {
         let rpc = Rpc::ALL.into_iter().find(|rpc| rpc.name() == name);
         let rpc = rpc.ok_or_else(|| {
@@ -214,14 +238,13 @@ async fn answer(
         return write(cluster, handlers, agent, body, Some(term)).await;
     }
 
-    answer_by_path(cluster, handlers, caller, agent, path, body).await
+    answer_by_path(cluster, handlers, agent, path, body).await
 }
 
 /// Dispatches an RPC request whose path has no variable part, and returns the encoded response.
 async fn answer_by_path(
     cluster: &Cluster,
     handlers: &RpcHandlers,
-    caller: &Caller,
     agent: Option<Agent>,
     path: &str,
     body: Bytes,
@@ -241,10 +264,7 @@ async fn answer_by_path(
             ))
         }
 
-        // One handler has three paths; see `LeaderRequest::path`.
-        "/internal/errand" | "/internal/presence" | "/internal/session-presence" => {
-            answer_leader_request(cluster, handlers, caller, agent, &body).await
-        }
+        _ if is_errand(path) => answer_leader_request(cluster, handlers, agent, &body).await,
         member::PATH => Ok(encode(
             &member::answer(cluster, decode(&body).map_err(malformed)?).await,
         )),
@@ -257,6 +277,7 @@ async fn answer_by_path(
             let voters = decode(&body).map_err(malformed)?;
             Ok(encode(&cluster.promise_bootstrap(voters)))
         }
+        quorum::PATH => Ok(quorum::answer(cluster, decode(&body).map_err(malformed)?).await),
         "/internal/excerpt" => answer_excerpt(cluster, agent, &body).await,
         "/internal/lookup" => {
             let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
@@ -283,18 +304,14 @@ async fn answer_by_path(
     }
 }
 
-/// Executes a request that only the leader can, if the caller's role and token allow it.
+/// Executes a request that only the leader can, if the caller's token allows it.
 async fn answer_leader_request(
     cluster: &Cluster,
     handlers: &RpcHandlers,
-    caller: &Caller,
     agent: Option<Agent>,
     body: &[u8],
 ) -> Answer {
     let request = LeaderRequest::read(body).map_err(malformed)?;
-    if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
-        return Err(servers_only("this request"));
-    }
     if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
         return Ok(encode_result::<LeaderResponse>(Err(error)));
     }
@@ -343,9 +360,11 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
         .check_data(&parties)
         .map_err(|reason| (StatusCode::CONFLICT, reason))?;
 
-    // An empty id is that of a node that does not know its cluster yet.
+    // An empty id is that of a node that does not know its cluster yet. A server that leads alone
+    // is about to make one.
     let own = cluster.id();
-    if own.is_empty() || parties.cluster.is_empty() || own == parties.cluster {
+    let is_undecided = own.is_empty() && !cluster.status.borrow().is_only_voter();
+    if is_undecided || parties.cluster.is_empty() || own == parties.cluster {
         return Ok(());
     }
 
@@ -422,6 +441,19 @@ async fn write(
         )),
     };
     Ok(encode_result(written))
+}
+
+/// Whether a path is one of those of [`LeaderRequest::path`].
+fn is_errand(path: &str) -> bool {
+    matches!(
+        path,
+        "/internal/errand" | "/internal/presence" | "/internal/session-presence"
+    )
+}
+
+/// Whether only the leader can respond to a request.
+fn needs_leader(path: &str) -> bool {
+    is_errand(path) || path.starts_with("/internal/write/") || path == "/internal/barrier"
 }
 
 /// Whether only servers may send a message: those that decide what is in the log.

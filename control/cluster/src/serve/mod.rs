@@ -4,6 +4,7 @@ mod answer;
 mod applicant;
 mod handlers;
 mod listener;
+mod pass_on;
 
 pub use handlers::RpcHandlers;
 pub use listener::RpcServer;

@@ -7,9 +7,8 @@ use callboard_proto::api::query::Consistency;
 use callboard_registry::Command;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
-use crate::{BootstrapMode, Cluster, ClusterOptions, Error, RpcHandlers, retry_join};
+use crate::{BootstrapMode, Cluster, ClusterOptions, Error, RpcHandlers};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -24,16 +23,14 @@ async fn follower_of(leader: &Cluster, mut options: ClusterOptions) -> Cluster {
     options.network.name = NodeName::parse("n2").unwrap();
     let follower = serve(options).await;
 
-    let address = vec![leader.gossip_address().to_string()];
-    let interval = Duration::from_millis(100);
-    let join = retry_join(
-        follower.clone(),
-        address,
-        interval,
-        None,
-        CancellationToken::new(),
-    );
-    assert!(timeout(LONG, join).await.unwrap());
+    let address = leader.gossip_address().to_string();
+    follower.gossip().join(&address).await.unwrap();
+    let learns_the_leader = async {
+        while follower.leader_address().is_empty() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(LONG, learns_the_leader).await.unwrap();
     follower
 }
 

@@ -2,7 +2,8 @@
 //! can move on.
 //!
 //! The node cannot know whether the other servers have a leader. It only wakes its blocked readers,
-//! which report the missing leader; the clients then look for a better server.
+//! which report the missing leader; the clients then look for a better server. And it tells the
+//! other members, which send it no work.
 
 use std::time::Duration;
 
@@ -65,6 +66,12 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
                  there is one"
             );
             cluster.hub.abandon();
+        }
+        if has_changed {
+            let gossip = &cluster.gossip;
+            gossip
+                .announce(|stated| stated.lacks_leader = is_cut_off)
+                .await;
         }
 
         // The only voter cannot be cut off, so it sleeps until its status changes.

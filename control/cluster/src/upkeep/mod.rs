@@ -4,6 +4,7 @@ pub(crate) mod certificate_expiry;
 pub(crate) mod clock_check;
 pub(crate) mod cut_off;
 pub(crate) mod decision_expiry;
+pub(crate) mod detour_search;
 pub(crate) mod hanging_log;
 pub(crate) mod history_trim;
 pub(crate) mod operator_log;

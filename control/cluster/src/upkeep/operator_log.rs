@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use callboard_consensus::{Leadership, Peer, Role};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::gossip::MemberList;
 use crate::gossip::obstacle::Obstacle;
-use crate::gossip::{Member, MemberList};
 use crate::handle::Cluster;
 use crate::upkeep::hanging_log;
 
@@ -23,7 +24,7 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
     let mut status = cluster.subscribe();
     let mut before = Leadership::default();
     let mut voters = Vec::<Peer>::new();
-    let mut repeat = tokio::time::interval_at(tokio::time::Instant::now() + REPEAT, REPEAT);
+    let mut repeat = tokio::time::interval_at(Instant::now() + REPEAT, REPEAT);
     repeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
     loop {
@@ -76,7 +77,8 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
         return;
     }
     if lost_quorum {
-        let missing = missing(members, &cluster.status().voters, id);
+        let lease_ago = Instant::now().checked_sub(cluster.forwarder.raft.lease());
+        let missing = missing(cluster, lease_ago);
         warn!(
             missing,
             "lost contact with a quorum of the voters; refusing writes until they respond"
@@ -160,7 +162,7 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
     let (known, silence) = cluster.forwarder.last_contact();
     // A disk that hangs has a warning of its own.
     if !known && !hanging_log::hangs(cluster) {
-        let missing = missing(&members, voters, cluster.node_id());
+        let missing = missing(cluster, cluster.lately());
         let quorum = voters.len() / 2 + 1;
         warn!(
             missing,
@@ -172,16 +174,10 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
     }
 }
 
-/// The voters that gossip does not find up.
-fn missing(members: &MemberList, voters: &[Peer], own: u64) -> String {
-    let is_up =
-        |peer: &&Peer| peer.id == own || members.by_raft_id(peer.id).is_some_and(Member::is_up);
-    let missing: Vec<String> = voters
-        .iter()
-        .filter(|peer| !is_up(peer))
-        .map(|peer| name(members, peer))
-        .collect();
-    missing.join(", ")
+/// The voters that have not responded to a message from `since` on.
+fn missing(cluster: &Cluster, since: Option<Instant>) -> String {
+    let quorum = cluster.quorum_of(&cluster.status().voters, since);
+    quorum.names(|voter| !voter.responds)
 }
 
 fn names(members: &MemberList, peers: &[Peer]) -> String {
@@ -205,17 +201,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_voters_are_named_as_operators_know_them() {
-        let members =
-            MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]).failing(&["s3"]);
+    fn voters_are_named_as_operators_know_them() {
+        let members = MemberList::of(&[("s1", 1, true)]);
         let peer = |id| Peer {
             id,
             address: format!("10.0.0.{id}:8300"),
         };
-        assert_eq!(
-            missing(&members, &[1, 2, 3, 4].map(peer), 1),
-            "s3, 10.0.0.4:8300"
-        );
-        assert_eq!(names(&members, &[1, 2].map(peer)), "s1, s2");
+        assert_eq!(names(&members, &[1, 4].map(peer)), "s1, 10.0.0.4:8300");
     }
 }

@@ -30,7 +30,7 @@ use crate::write::outcomes::{AppliedWrite, Effect, PendingWrite, WriteOutcomes};
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(50);
 /// How long the leader may take for a forwarded request.
-const FORWARD_MAX: Duration = Duration::from_secs(10);
+pub(crate) const FORWARD_MAX: Duration = Duration::from_secs(10);
 /// How long the leader may take to confirm that it leads.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 /// How long a leader that was replaced may take to respond to a write that it had received.

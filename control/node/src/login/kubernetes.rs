@@ -57,18 +57,19 @@ impl Settings {
     }
 }
 
-/// What the stop of a pod means for the servers of its stateful set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What becomes of a pod that stops.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Departure {
-    /// The set goes on without the pod.
-    ScaledAway {
-        /// The number of pods with lower ordinals.
-        ordinal: u64,
+    /// Its stateful set goes on without it.
+    ScaledAway,
+    /// Its stateful set has no replica, and only pauses.
+    Pauses,
+    /// It will return.
+    Returns {
+        /// The pods that stop too, and have higher ordinals. Of two that stop together, the higher
+        /// one goes first. Otherwise each would wait for the other.
+        stopping_first: Vec<String>,
     },
-    /// The pod will return, and nothing is gained by keeping it meanwhile.
-    Harmless,
-    /// The pod will return, but the others have a majority only with it.
-    BreaksMajority,
 }
 
 /// An API server.
@@ -262,7 +263,7 @@ impl Kubernetes {
             .ok_or_else(|| format!("it belongs to the user {user:?}"))
     }
 
-    /// Judges the stop of a pod in this namespace. With no replica, its stateful set only pauses.
+    /// Tells what becomes of a pod in this namespace that stops.
     ///
     /// # Errors
     /// When the pod does not belong to a stateful set that this process may read, with its pods.
@@ -270,25 +271,30 @@ impl Kubernetes {
         let parts = pod
             .rsplit_once('-')
             .and_then(|(set, ordinal)| Some((set, ordinal.parse::<u64>().ok()?)));
-        let (set, ordinal) =
+        let (set_name, ordinal) =
             parts.ok_or_else(|| Error(format!("{pod} is not a pod of a StatefulSet")))?;
-        let set = escape(set);
+        let set = escape(set_name);
         let namespace = pod_file("namespace")?;
         let namespace = namespace.trim();
 
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{set}/scale");
         let scale = self.ask(Method::GET, &path, String::new()).await?;
         let replicas = scale["spec"]["replicas"].as_u64().unwrap_or_default();
-        if (1..=ordinal).contains(&replicas) {
-            return Ok(Departure::ScaledAway { ordinal });
+        if replicas == 0 {
+            return Ok(Departure::Pauses);
+        }
+        if replicas <= ordinal {
+            return Ok(Departure::ScaledAway);
         }
 
-        let mut pods = Vec::new();
-        for other in 0..replicas {
+        let mut stopping_first = Vec::new();
+        for other in ordinal + 1..replicas {
             let path = format!("/api/v1/namespaces/{namespace}/pods/{set}-{other}");
-            pods.push(self.read_if_any(&path).await?);
+            if self.read_if_any(&path).await?["metadata"]["deletionTimestamp"].is_string() {
+                stopping_first.push(format!("{set_name}-{other}"));
+            }
         }
-        Ok(judge_restart(&pods, ordinal))
+        Ok(Departure::Returns { stopping_first })
     }
 
     /// Reads an object; `null` if it does not exist.
@@ -299,76 +305,5 @@ impl Kubernetes {
         }
         let body = response.success(path)?.body;
         serde_json::from_slice(&body).map_err(|error| Error(format!("{path}: {error}")))
-    }
-}
-
-/// Judges the restart of the pod with the ordinal `own`. `pods` are those of its set, in order.
-fn judge_restart(pods: &[Value], own: u64) -> Departure {
-    let mut is_serving = false;
-    let mut others = 0;
-    for (ordinal, pod) in (0..).zip(pods).filter(|(_, pod)| is_ready(pod)) {
-        // Of two pods that stop together, the higher one goes first. Otherwise each would wait for
-        // the other.
-        let goes_first = ordinal > own && pod["metadata"]["deletionTimestamp"].is_string();
-        if ordinal == own {
-            is_serving = true;
-        } else if !goes_first {
-            others += 1;
-        }
-    }
-
-    // A single server can never be spared, so waiting would not help it.
-    let majority = pods.len() / 2 + 1;
-    if is_serving && pods.len() > 2 && others + 1 == majority {
-        Departure::BreaksMajority
-    } else {
-        Departure::Harmless
-    }
-}
-
-fn is_ready(pod: &Value) -> bool {
-    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `r` is ready, `s` ready and stopping, `d` down, and `-` absent.
-    fn pod(state: char) -> Value {
-        let ready = if "rs".contains(state) {
-            "True"
-        } else {
-            "False"
-        };
-        let deleted = (state == 's').then_some("2026-01-01T00:00:00Z");
-        let pod = json!({
-            "metadata": {"deletionTimestamp": deleted},
-            "status": {"conditions": [{"type": "Ready", "status": ready}]},
-        });
-        if state == '-' { Value::Null } else { pod }
-    }
-
-    #[test]
-    fn a_server_stays_only_while_the_majority_depends_on_it() {
-        for (states, own, stays) in [
-            ("rrs", 2, false),
-            ("drs", 2, true),
-            ("-rs", 2, true),
-            ("dds", 2, false),
-            ("rrd", 2, false),
-            ("drd", 2, false),
-            ("rss", 2, false),
-            ("rss", 1, true),
-            ("drrrs", 4, false),
-            ("ddrrs", 4, true),
-            ("s", 0, false),
-            ("", 0, false),
-        ] {
-            let pods: Vec<_> = states.chars().map(pod).collect();
-            let judged = judge_restart(&pods, own);
-            assert_eq!(judged == Departure::BreaksMajority, stays, "{states} {own}");
-        }
     }
 }

@@ -3,7 +3,8 @@
 
 use callboard_proto::clock::{TOLERANCE, difference, is_wrong};
 
-use super::facts::{ALIVE, Facts};
+use super::facts::Facts;
+use super::member::ALIVE;
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
 use super::report::Report;

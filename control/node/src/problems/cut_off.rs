@@ -1,7 +1,7 @@
 //! Finds the members that gossip shows as alive, but that cannot reach the servers on the port
 //! between nodes. Pure.
 
-use super::facts::{ALIVE, FAILED, Facts, Member};
+use super::member::{ALIVE, FAILED, Member};
 
 const FINISH_TLS: &str = "give every node the same tls.internal_rpc, and restart those that \
                           differ; node-tls.md has the order";
@@ -22,13 +22,8 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    pub(super) fn of(facts: &Facts) -> Servers {
-        let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
-        Self::among(members, facts.leader.value())
-    }
-
     /// `leader` is the address of the leader.
-    fn among(members: &[Member], leader: Option<&String>) -> Servers {
+    pub(super) fn among(members: &[Member], leader: Option<&String>) -> Servers {
         let servers: Vec<&Member> = members
             .iter()
             .filter(|member| member.is_server() && member.status == ALIVE)

@@ -1,8 +1,9 @@
 //! A node's view of its cluster. The public API shows all of it, so any node can be asked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
+use callboard_cluster::Quorum;
 use callboard_cluster::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
 use callboard_proto::api::operator::AutopilotHealth;
@@ -10,6 +11,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::catalog::CatalogHealth;
+use super::member::Member;
+use super::read_quorum::read_quorum;
 use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
 use super::{calls, datacenters, releases};
 use crate::api_shared::bridge::BridgeReport;
@@ -32,8 +35,8 @@ pub struct Facts {
     pub(super) node: ReadResult<NodeSettings>,
     /// The leader's address; empty if there is none.
     pub(super) leader: ReadResult<String>,
-    /// The addresses of the voters.
-    pub(super) voters: ReadResult<Vec<String>>,
+    /// The voters, and which of them respond.
+    pub(super) quorum: ReadResult<Quorum>,
     pub(super) members: ReadResult<Vec<Member>>,
     /// The leader's view of the servers.
     pub(super) servers: ReadResult<AutopilotHealth>,
@@ -89,54 +92,6 @@ impl NodeSettings {
     }
 }
 
-/// Gossip's statuses of a member.
-pub(super) const ALIVE: u8 = 1;
-const LEAVING: u8 = 2;
-const LEFT: u8 = 3;
-pub(super) const FAILED: u8 = 4;
-
-/// A member of the cluster, as gossip knows it.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Member {
-    /// The node name.
-    pub name: String,
-    pub(super) addr: String,
-    pub(super) port: u16,
-    pub(super) status: u8,
-    /// What it states about itself.
-    #[serde(default)]
-    pub tags: BTreeMap<String, String>,
-}
-
-impl Member {
-    /// Whether it is a server.
-    pub fn is_server(&self) -> bool {
-        self.tags.get("role").is_some_and(|role| role == "consul")
-    }
-
-    /// Its status as a word.
-    pub fn status_word(&self) -> &'static str {
-        match self.status {
-            ALIVE => "alive",
-            LEAVING => "leaving",
-            LEFT => "left",
-            FAILED => "failed",
-            _ => "unknown",
-        }
-    }
-
-    /// The address at which other servers reach a server.
-    pub fn server_address(&self) -> Option<String> {
-        let host = if self.addr.contains(':') {
-            format!("[{}]", self.addr)
-        } else {
-            self.addr.clone()
-        };
-        Some(format!("{host}:{}", self.tags.get("port")?))
-    }
-}
-
 /// Reads from a node's API the state of the cluster in which the status report looks for problems.
 /// `catalog` is the health of the services, if the caller has already read it from a registry.
 ///
@@ -151,7 +106,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     let of_node = async {
         tokio::try_join!(
             api.look(Target::new("/v1/agent/self")),
-            api.look(Target::new("/v1/status/peers")),
+            read_quorum(api),
             api.look(Target::new("/v1/agent/members")),
             api.look_if_known(Target::new("/v1/xds/rejections")),
             datacenters::read(api),
@@ -177,7 +132,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         )
     };
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
-    let (node, voters, members, rejections, datacenters) = of_node;
+    let (node, quorum, members, rejections, datacenters) = of_node;
     let (servers, roots, traffic, snapshots, bridge) = of_leader;
 
     // The remaining reads depend on the results of those above.
@@ -197,7 +152,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         now,
         node,
         leader,
-        voters,
+        quorum,
         members,
         servers,
         catalog,

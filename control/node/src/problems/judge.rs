@@ -7,12 +7,13 @@
 use callboard_proto::api::operator::ServerHealth;
 
 use super::cut_off::{CutOff, Servers};
-use super::facts::{ALIVE, FAILED, Facts, Member};
+use super::facts::Facts;
+use super::member::{ALIVE, FAILED, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
-use super::report::{Report, Server, Voters};
+use super::report::{Report, Server};
 use super::{
-    bridge, calls, clocks, datacenters, edges, processes, releases, services, story, upkeep,
+    bridge, calls, clocks, datacenters, edges, processes, quorum, releases, services, story, upkeep,
 };
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
@@ -28,7 +29,7 @@ pub fn judge(facts: &Facts) -> Report {
     // These two come first: `upkeep::judge` reads the servers and the leader that they put into the
     // report.
     members(&mut report, facts);
-    leader(&mut report, facts);
+    quorum::judge(&mut report, facts);
     if let Some(result) = &facts.datacenters {
         datacenters::judge(&mut report, result);
     }
@@ -61,97 +62,6 @@ pub fn judge(facts: &Facts) -> Report {
     report
 }
 
-/// Puts the leader and the number of voters into the status report, and adds a problem if there is
-/// no leader or no further server may fail. This needs only the permission to list members.
-fn leader(report: &mut Report, facts: &Facts) {
-    let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
-    let member_at = |address: &str| {
-        members
-            .iter()
-            .find(|member| member.server_address().as_deref() == Some(address))
-    };
-
-    // If the token may not see all members, a voter that is missing may well be alive.
-    let voters = facts.voters.value().map(Vec::as_slice).unwrap_or_default();
-    let servers = Servers::of(facts);
-    let can_vote = |member: &Member| member.status == ALIVE && servers.cut_off(member).is_none();
-    let alive = voters
-        .iter()
-        .filter(|voter| member_at(voter).is_some_and(can_vote))
-        .count();
-    let sees_all = matches!(
-        facts.members,
-        ReadResult::Seen {
-            is_filtered: false,
-            ..
-        }
-    );
-    let alive = sees_all.then_some(alive);
-    report.voters = Voters {
-        known: voters.len(),
-        alive,
-        quorum: voters.len() / 2 + 1,
-    };
-
-    match &facts.leader {
-        ReadResult::Seen { value, .. } if !value.is_empty() => {
-            report.leader =
-                Some(member_at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
-        }
-        ReadResult::Seen { .. } => {
-            let (text, remedy) = no_leader(&report.voters);
-            report.add((Severity::Critical, Kind::Leader), "leader", text, remedy);
-        }
-        ReadResult::Denied(_) | ReadResult::Failed(_) => report.note("the leader", &facts.leader),
-    }
-
-    // One or two servers never tolerate a failure, so there is nothing to warn of.
-    let Voters { known, quorum, .. } = report.voters;
-    if report.leader.is_some() && known > 2 && alive == Some(quorum) {
-        let alive = quorum;
-        let text = format!("no further server may fail: {alive} of {known} voters are alive");
-        report.add(
-            (Severity::Warning, Kind::Quorum),
-            "quorum",
-            text,
-            "start or replace the missing servers",
-        );
-    }
-}
-
-/// Why there is no leader, and what to do.
-fn no_leader(voters: &Voters) -> (String, &'static str) {
-    let Voters {
-        known,
-        alive,
-        quorum,
-    } = voters;
-    if *known == 0 {
-        let text = "there is none, and this node knows no server: writes fail";
-        return (
-            text.to_owned(),
-            "start the servers; retry_join must name them, and bootstrap_expect their number",
-        );
-    }
-
-    if let Some(alive) = alive.filter(|alive| alive < quorum) {
-        return (
-            format!(
-                "there is none, because {alive} of {known} voters are alive and {quorum} are \
-                 needed: writes fail"
-            ),
-            "start the missing servers; if they are lost for good, see \"Lost majority\" in \
-             cluster.md",
-        );
-    }
-
-    let text = "there is none at the moment: writes fail until one is elected";
-    (
-        text.to_owned(),
-        "wait a few seconds; if it lasts, check port 8300 (TCP) between the servers",
-    )
-}
-
 /// Lists the servers, counts the client agents, and adds the problems of both.
 fn members(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
@@ -164,7 +74,7 @@ fn members(report: &mut Report, facts: &Facts) {
         .iter()
         .find(|server| server.leader)
         .map(|leader| leader.last_index);
-    let servers = Servers::of(facts);
+    let servers = Servers::among(members, facts.leader.value());
 
     for member in members {
         let cut_off = servers.cut_off(member);
@@ -243,6 +153,19 @@ fn judge_member(report: &mut Report, member: &Member, cut_off: Option<&CutOff>) 
             .on_node(name);
     }
 
+    if member.status == ALIVE && member.tags.contains_key("udp_closed") {
+        let text = format!("port {port} is closed for UDP, so its gossip uses TCP");
+        let remedy = format!("open port {port} (UDP) of {addr} in both directions");
+        report
+            .add(
+                (Severity::Warning, Kind::UdpClosed),
+                subject(),
+                text,
+                remedy,
+            )
+            .on_node(name);
+    }
+
     let has_failed = member.status == FAILED;
     if has_failed {
         let text = format!("down, no response at {addr}:{port}");
@@ -312,6 +235,7 @@ mod tests {
 
     use super::*;
     use crate::problems::catalog::InstanceHealth;
+    use crate::problems::read_quorum::estimate;
     use crate::problems::{CatalogHealth, Conditions};
 
     fn result<T: DeserializeOwned>(value: Value) -> ReadResult<T> {
@@ -327,12 +251,14 @@ mod tests {
             json!({"Name": format!("n{place}"), "Addr": "10.0.0.1", "Port": 1, "Status": status,
                 "Tags": {"role": "consul", "port": place.to_string(), "release": "0.3.0"}})
         };
+        let members = result(statuses.into_iter().enumerate().map(member).collect());
+        let peers = result(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"]));
         Facts {
             now: 0,
             node: result(json!({"Config": {"NodeName": "n0", "Datacenter": "dc1"}})),
             leader: result(json!(leader)),
-            voters: result(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
-            members: result(statuses.into_iter().enumerate().map(member).collect()),
+            quorum: estimate(leader.to_owned(), peers, &members),
+            members,
             servers: ReadResult::Failed("no leader".into()),
             catalog: CatalogHealth {
                 checks: [result(json!([])), result(json!([]))],

@@ -38,8 +38,12 @@ pub enum Kind {
     Leader,
     /// No further server may fail.
     Quorum,
+    /// The servers of this datacenter form two clusters.
+    Split,
     /// A member does not respond.
     NodeDown,
+    /// A member responds to gossip only over TCP.
+    UdpClosed,
     /// A member takes part in gossip, but cannot reach the servers.
     CutOff,
     /// A server does not keep up with the leader.
@@ -90,10 +94,12 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 26] = [
+    pub const ALL: [Kind; 28] = [
         Kind::Leader,
         Kind::Quorum,
+        Kind::Split,
         Kind::NodeDown,
+        Kind::UdpClosed,
         Kind::CutOff,
         Kind::ServerBehind,
         Kind::Diverged,

@@ -35,6 +35,11 @@ impl<T> ReadResult<T> {
         }
     }
 
+    /// Whether there is a response from which nothing is missing.
+    pub fn is_whole(&self) -> bool {
+        matches!(self, ReadResult::Seen { is_filtered, .. } if !is_filtered)
+    }
+
     /// Converts the response, if there is one.
     pub(super) fn map<U>(self, convert: impl FnOnce(T) -> U) -> ReadResult<U> {
         match self {

@@ -49,7 +49,7 @@ pub struct Report {
 #[serde(rename_all = "PascalCase")]
 pub struct Voters {
     pub known: usize,
-    /// None if the token may not see all members.
+    /// How many respond. None if only gossip tells that, and the token may not see all members.
     pub alive: Option<usize>,
     /// How many must be alive.
     pub quorum: usize,

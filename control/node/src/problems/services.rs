@@ -8,8 +8,9 @@ use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::condition::Cause;
 
 use super::catalog::InstanceHealth;
-use super::facts::{FAILED, Facts};
+use super::facts::Facts;
 use super::instance_state::{InstanceState, is_maintenance};
+use super::member::FAILED;
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Service, Services};

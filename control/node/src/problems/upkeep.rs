@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use callboard_cluster::tls::{Certificate, Validity};
 
-use super::facts::{ALIVE, FAILED, Facts, Member, NodeSettings};
+use super::facts::{Facts, NodeSettings};
+use super::member::{ALIVE, FAILED, Member};
 use super::problem::{Area, Kind, Problem, Severity};
 use super::read_result::ReadResult;
 use super::report::Report;

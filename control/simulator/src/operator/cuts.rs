@@ -56,7 +56,7 @@ pub(super) fn cut(site: &Site) -> String {
             "UDP is closed at one host"
         }
         _ => {
-            for _ in 0..fastrand::usize(1..hosts.len()) {
+            for _ in 0..fastrand::usize(1..2 * hosts.len()) {
                 let pair = fastrand::choose_multiple(&hosts, 2);
                 let first = fastrand::usize(..2);
                 links.push((pair[first], pair[1 - first], Closed::any()));
@@ -71,6 +71,15 @@ pub(super) fn cut(site: &Site) -> String {
         .map(|(one, other, closed)| close(site, one, other, closed))
         .collect();
     format!("{pattern} ({}; {} led)", closed.join(", "), leader.name)
+}
+
+/// Cuts some hosts off from all others.
+pub(super) fn isolate(site: &Site, hosts: &[Arc<Node>]) {
+    for other in site.servers().iter().chain([&site.agent]) {
+        for host in hosts.iter().filter(|host| !Arc::ptr_eq(host, other)) {
+            close(site, host, other, Closed::Everything);
+        }
+    }
 }
 
 fn close(site: &Site, one: &Node, other: &Node, closed: Closed) -> String {

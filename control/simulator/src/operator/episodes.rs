@@ -6,7 +6,7 @@ use std::time::Duration;
 use callboard_cluster::BootstrapMode;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::cuts;
@@ -37,12 +37,7 @@ pub(super) async fn run(
             invariants.lock().observe(&[]);
             wipe(site, expect).await
         }
-        9 if site.servers().len() < SERVERS_MAX => {
-            let settings = site.running()[0].settings.lock().clone();
-            // It is often a copy of another server's configuration, with `bootstrap` or not.
-            site.add(site.settings(settings.bootstrap.expect("it is a server")));
-            tell("a server is added".to_owned())
-        }
+        9 if site.servers().len() < SERVERS_MAX => addition(site, expect).await,
         9 | 10 => replace_one(site).await,
         _ => {
             site.retire(&site.servers()).await;
@@ -81,7 +76,14 @@ async fn lasting_cut(site: &Site, expect: &Expect<'_>) -> String {
 /// One or two servers leave at once, or the operator removes them. The cluster has accepted writes
 /// before, so whatever it lets the operator do must not stop them.
 async fn removal(site: &Site, expect: &Expect<'_>) -> String {
-    let before = maybe_kill(site).await;
+    let mut before = maybe_kill(site).await;
+    if fastrand::u8(..3) == 0 {
+        before = format!("{before}{}; ", cuts::cut(site));
+        sleep(millis(0..6000)).await;
+    }
+    if !site.has_connected_majority() {
+        return tell(before);
+    }
     expect.a_write(&before).await;
 
     let running = site.running();
@@ -108,14 +110,45 @@ async fn remove(server: &Node, through: Option<&Arc<Node>>) {
             let removal = at.cluster.remove_server(own.cluster.node_id());
             at.answer(COMMAND_MAX, removal).await
         }
-        None => {
-            let leave = async { anyhow::Ok(own.cluster.leave().await) };
-            own.answer(COMMAND_MAX, leave).await
-        }
+        None => own
+            .answer(COMMAND_MAX, own.cluster.leave(false))
+            .await
+            .map(drop),
     };
     if done.is_some() {
         server.switch_off();
     }
+}
+
+/// A server is added, and may fail just before it would get a vote.
+async fn addition(site: &Site, expect: &Expect<'_>) -> String {
+    // Its configuration is often a copy of another server's, with `bootstrap` or not.
+    let model = site.running()[0].settings.lock().clone();
+    let before = maybe_kill(site).await;
+    let new = site.add(site.settings(model.bootstrap.expect("it is a server")));
+    if fastrand::bool() {
+        return tell(format!("{before}{} is added", new.name));
+    }
+
+    let story = tell(format!("{before}{} is added, and dies", new.name));
+    let is_member = || {
+        new.process()
+            .is_some_and(|at| at.cluster.status().applied > 0)
+    };
+    let deadline = Instant::now() + START_MAX;
+    while !is_member() && Instant::now() < deadline {
+        sleep(Duration::from_millis(10)).await;
+    }
+    let had_vote = new
+        .process()
+        .is_some_and(|at| at.cluster.is_voter(at.cluster.node_id()));
+    site.stop(&[new]).await;
+
+    sleep(START_MAX).await;
+    if !had_vote {
+        expect.a_write(&story).await;
+    }
+    story
 }
 
 /// Some servers return without their data.
@@ -133,15 +166,18 @@ async fn wipe(site: &Site, expect: &Expect<'_>) -> String {
     let names: Vec<&str> = wiped.iter().map(|server| server.name.as_str()).collect();
     let story = tell(format!("{names:?} of {} return empty", servers.len()));
 
+    // A server with `bootstrap` cannot ask without `retry_join`, or before its network works.
+    let starts_isolated = fastrand::u8(..4) == 0;
     restart_empty(site, wiped).await;
+    if starts_isolated {
+        cuts::isolate(site, wiped);
+    }
     sleep(START_MAX).await;
+    site.restore();
 
-    // A server with `bootstrap` and without `retry_join` has no one to ask.
-    if wiped
-        .iter()
-        .any(|it| it.settings.lock().retry_join.is_empty())
-    {
-        expect.one_cluster(&format!("{story}, one without retry_join"));
+    let has_no_one_to_ask = |it: &Arc<Node>| it.settings.lock().retry_join.is_empty();
+    if starts_isolated || wiped.iter().any(has_no_one_to_ask) {
+        expect.split_is_reported(&story).await;
         for server in wiped {
             *server.settings.lock() = site.settings(BootstrapMode::Join);
         }
@@ -150,6 +186,7 @@ async fn wipe(site: &Site, expect: &Expect<'_>) -> String {
     expect.one_cluster(&story);
 
     if intact.len() <= servers.len() / 2 {
+        expect.loss_is_reported(&story).await;
         recover(site, intact).await;
     }
     story

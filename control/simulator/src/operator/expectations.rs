@@ -17,6 +17,9 @@ const FAULT_LASTS: Duration = Duration::from_secs(22);
 const WRITE_GAP_MAX: Duration = Duration::from_secs(8);
 /// The time in which an application notices a fault, and moves to another server.
 const MOVE_MAX: Duration = Duration::from_secs(10);
+/// The longest time without a write at the agent. After an election it tries each server that it
+/// does not reach for a second, and only then looks for a detour.
+const AGENT_GAP_MAX: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Expect<'a> {
@@ -45,6 +48,13 @@ impl Expect<'_> {
             if lasted >= MOVE_MAX {
                 self.applications_pass(story);
             }
+            if lasted >= AGENT_GAP_MAX && self.agent_reaches_majority() {
+                let since = elapsed() - AGENT_GAP_MAX;
+                assert!(
+                    self.load.has_written(&self.site.agent, since),
+                    "{story}: the agent reaches the majority, but takes no write"
+                );
+            }
         }
     }
 
@@ -62,7 +72,24 @@ impl Expect<'_> {
         assert!(!self.is_split(), "{story}: there are two clusters");
     }
 
-    pub(super) fn is_split(&self) -> bool {
+    /// If there are two clusters, each of their servers soon says so.
+    pub(super) async fn split_is_reported(&self, story: &str) {
+        let reports = async |at: &Process| {
+            let quorum = at.cluster.quorum().await.unwrap_or_default();
+            !self.is_split() || !quorum.foreign_servers.is_empty()
+        };
+        let failure = format!("does not report the other cluster, after: {story}");
+        until_all(&self.site.servers(), &failure, reports).await;
+    }
+
+    /// Every server soon says that only a recovery helps.
+    pub(super) async fn loss_is_reported(&self, story: &str) {
+        let reports = async |at: &Process| at.cluster.quorum().await.is_some_and(|it| it.is_lost());
+        let failure = format!("does not report the lost majority, after: {story}");
+        until_all(&self.site.servers(), &failure, reports).await;
+    }
+
+    fn is_split(&self) -> bool {
         let servers = self.site.servers();
         let ids: BTreeSet<String> = servers
             .iter()
@@ -110,19 +137,25 @@ impl Expect<'_> {
         servers.iter().any(|it| self.load.has_written(it, since))
     }
 
-    fn applications_pass(&self, story: &str) {
-        let Some((leader, at)) = self.site.leader() else {
-            return;
+    fn agent_reaches_majority(&self) -> bool {
+        let Some((leader, _)) = self.site.leader() else {
+            return false;
         };
         let is_way_to_leader = |server: &Node| {
             server.process().is_some()
                 && self.site.connect(&self.site.agent, server)
                 && self.site.connect(server, &leader)
         };
-        let reaches_majority = self.site.servers().iter().any(|it| is_way_to_leader(it));
+        self.site.servers().iter().any(|it| is_way_to_leader(it))
+    }
+
+    fn applications_pass(&self, story: &str) {
+        let Some((_, at)) = self.site.leader() else {
+            return;
+        };
 
         let registry = at.cluster.registry();
-        let at_agent = reaches_majority.then_some(AT_AGENT);
+        let at_agent = self.agent_reaches_majority().then_some(AT_AGENT);
         for application in AT_SERVERS.into_iter().chain(at_agent) {
             assert!(
                 is_passing(&registry, application),

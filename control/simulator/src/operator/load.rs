@@ -102,7 +102,7 @@ async fn write(node: Arc<Node>, writes: Arc<Mutex<Writes>>) {
 }
 
 /// Keeps a TTL check passing by the rules of the SDK, which has no part in the simulation: it stays
-/// at a node until that fails, and registers wherever its check is unknown.
+/// at a node until that fails or is cut off, and registers wherever its check is unknown.
 async fn application(site: Arc<Site>, name: &'static str, mut node: Arc<Node>) {
     loop {
         let mut others = if name == AT_AGENT {
@@ -120,6 +120,15 @@ async fn application(site: Arc<Site>, name: &'static str, mut node: Arc<Node>) {
                 node = candidate;
                 break;
             }
+        }
+
+        let has_leader = |at: Arc<Process>| !at.cluster.leader_address().is_empty();
+        let mut servers = site.servers().into_iter();
+        if node.process().is_some_and(|at| at.cluster.is_cut_off())
+            && let Some(better) = servers.find(|it| it.process().is_some_and(has_leader))
+        {
+            node = better;
+            continue;
         }
         sleep(TTL / 3).await;
     }

@@ -73,11 +73,12 @@ impl Site {
     }
 
     /// Starts a server with a new name at a new address.
-    pub(super) fn add(&self, settings: Settings) {
+    pub(super) fn add(&self, settings: Settings) -> Arc<Node> {
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         assert!(number <= SERVER_NUMBER_MAX, "the run needs more addresses");
         let server = Node::start_with(number, &self.setup, settings);
-        self.servers.lock().push(server);
+        self.servers.lock().push(server.clone());
+        server
     }
 
     /// Kills servers, and returns when they can be started again.

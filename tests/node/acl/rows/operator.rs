@@ -276,6 +276,7 @@ pub(super) const ROWS: &[Row] = &[
     // Public endpoints.
     ("GET", "/v1/status/leader", "", Nothing),
     ("GET", "/v1/status/peers", "", Nothing),
+    ("GET", "/v1/status/quorum", "", KnownToken),
     ("GET", "/v1/status/ready", "", Nothing),
     ("GET", "/v1/openapi.json", "", Nothing),
     ("GET", "/ui/", "", Nothing),

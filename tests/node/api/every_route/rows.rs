@@ -286,6 +286,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/prometheus/sidecars", "", Never),
     ("GET", "/v1/status/leader", "", Never),
     ("GET", "/v1/status/peers", "", Never),
+    ("GET", "/v1/status/quorum", "", Never),
     ("GET", "/v1/status/ready", "", Never),
     (
         "PUT",

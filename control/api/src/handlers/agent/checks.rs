@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_cluster::acl::of_check;
 use callboard_node::health::check::Heartbeat;
+use callboard_node::local_state::Written;
 use callboard_proto::acl::Level;
 use callboard_proto::acl::Resource;
 use callboard_proto::api::check::{CheckRequest, CheckUpdate};
@@ -19,6 +20,7 @@ use callboard_registry::{Command, Missing, Registration};
 
 use super::presence::{self, PRESENCE};
 use crate::Api;
+use crate::placement::heartbeat;
 use crate::read::row_filter::filter;
 use crate::request::call::{BODY_MAX, Call, Owner};
 use crate::response::reply;
@@ -231,8 +233,11 @@ async fn deliver(
     }
 
     let local = &call.api.local;
-    local
+    let written = local
         .heartbeat(&call.api.checks, call.writer(), beat)
         .await?;
+    if written == Written::Locally && call.api.cluster.is_server() {
+        Box::pin(heartbeat::pass_on(call)).await;
+    }
     Ok(reply::empty())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_cluster::identity::VERSION;
-use callboard_cluster::{MemberInfo, MemberRole, MemberStatus};
+use callboard_cluster::{Error, Left, MemberInfo, MemberRole, MemberStatus};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::Members;
@@ -17,6 +17,16 @@ use crate::response::reply;
 use crate::response::reply::{Failure, Response};
 use crate::route::schema::*;
 use crate::route::{Host, Right, Route, get, put, ready};
+
+const FORCE: &[Parameter] = &[parameter(
+    "force",
+    "Stop a server even if it cannot give up its vote",
+    crate::route::schema::Value::Flag,
+)];
+
+/// The response of a server that has left without giving up its vote.
+const KEEPS_VOTE: &str = "The server has stopped, but no leader has taken its vote. Keep its data \
+                          directory until the other servers have a leader";
 
 pub(crate) const ROUTES: &[Route] = &[
     get(
@@ -41,6 +51,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Leave the cluster and stop this node",
         |call| Box::pin(leave(call)),
     )
+    .with(&[FORCE])
     .of_agent()
     .needs(Right::Agent(Level::Write)),
     put(
@@ -94,6 +105,9 @@ fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     }
     if stated.cut_off {
         tags["cut_off"] = json!("1");
+    }
+    if stated.udp_closed {
+        tags["udp_closed"] = json!("1");
     }
     if stated.clock_ahead_s != 0 {
         tags["clock_ahead"] = json!(stated.clock_ahead_s.to_string());
@@ -319,9 +333,28 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
 
 /// Responds when the other members know of the leave, as Consul does.
 async fn leave(call: &Call<'_>) -> Result<Response, Failure> {
-    call.api.leave.cancel();
+    let api = call.api.shared()?;
+    let force = flag(call, "force");
+
+    // In a task, so that a client that gives up cannot leave the node half gone.
+    let leaving = tokio::spawn(async move {
+        // A late registration would bring the node back into the catalog.
+        let _paused = api.local.pause().await;
+        let left = api.cluster.leave(force).await;
+        left.inspect(|_| api.leave.cancel())
+    });
+    let left = leaving.await.map_err(|_cancelled| Error::Stopping)?;
+    let left = left.map_err(|reason| {
+        Failure::Conflict(format!(
+            "the server stays: {reason}. `callboard leave -force` stops it anyway"
+        ))
+    })?;
+
     call.api.stop.cancelled().await;
-    Ok(reply::empty())
+    Ok(match left {
+        Left::Wholly => reply::empty(),
+        Left::WithVote => reply::text(http::StatusCode::OK, KEEPS_VOTE),
+    })
 }
 
 async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {

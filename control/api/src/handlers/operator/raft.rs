@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use callboard_cluster::Error;
 use callboard_proto::acl::{Level, Resource};
 use serde_json::{Value, json};
 
@@ -102,8 +103,12 @@ async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
         })?,
     };
 
-    call.api.cluster.remove_server(id).await?;
-    Ok(reply::empty())
+    match call.api.cluster.remove_server(id).await {
+        Ok(()) => Ok(reply::empty()),
+        // The leader says why the server stays.
+        Err(Error::Forwarded(reason)) => Err(Failure::Refused(reason.to_string())),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {

@@ -12,7 +12,6 @@ use tracing::{debug, warn};
 use super::feed::run;
 use crate::acl::Secret;
 use crate::error::Error;
-use crate::gossip::Member;
 use crate::handle::Cluster;
 use crate::rpc::{LOG_INDEX, TOKEN, encode};
 
@@ -53,11 +52,8 @@ impl Cluster {
     /// The addresses of the servers that are up, or of all known ones before gossip has found any.
     /// Without the leader, which has other work, if there are others to choose from.
     pub(crate) fn servers_up(&self) -> Vec<SocketAddr> {
-        let members = self.members();
-        let up = members
-            .iter()
-            .filter(|member| Member::is_up(member) && member.info.is_server());
-        let mut up: Vec<SocketAddr> = up.map(|member| member.info.rpc).collect();
+        let up = self.other_servers_up().into_iter();
+        let mut up: Vec<SocketAddr> = up.map(|server| server.rpc).collect();
         if up.len() > 2 {
             let leader = self.forwarder.remote_leader().map(|leader| leader.address);
             up.retain(|address| Some(*address) != leader);

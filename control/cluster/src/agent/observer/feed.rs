@@ -202,9 +202,10 @@ impl Feed {
             .forwarder
             .remote_leader()
             .ok_or("no leader is known")?;
-        self.ask(cluster, leader.address, Duration::ZERO, log_index)
-            .await
-            .map(|_| ())
+        let detour = &cluster.forwarder.client.detour;
+        let server = detour.to(leader.address).unwrap_or(leader.address);
+        let asked = self.ask(cluster, server, Duration::ZERO, log_index).await;
+        asked.map(drop).inspect_err(|_| detour.doubt())
     }
 
     /// Includes a token in the excerpt, if it exists.

@@ -46,6 +46,12 @@ impl Owners {
         }
     }
 
+    /// The same without these servers, which cannot write the results of checks.
+    pub(super) fn without(mut self, cut_off: &[u64]) -> Owners {
+        self.servers.retain(|server| !cut_off.contains(server));
+        self
+    }
+
     /// Whether this node runs a check.
     pub(super) fn runs_here(&self, key: &Key, registry: &Registry) -> bool {
         let node = &key.0;
@@ -116,6 +122,14 @@ mod tests {
         assert!(shares[..3].iter().all(|share| *share > 60), "{shares:?}");
         assert_eq!(shares[3], 0, "who does not vote runs no checks of others");
         assert_eq!(runners(&key("C1", 0)), [3]);
+    }
+
+    #[test]
+    fn the_checks_of_a_server_that_is_cut_off_move_to_the_others() {
+        let members = Arc::new(MemberList::of(&[("s1", 1, true), ("s2", 2, true)]));
+        let owners = Owners::new("s1", 1, members, &[1, 2]).without(&[2]);
+        let runs = |check| owners.runs_here(&key("external", check), &Registry::default());
+        assert!((0..30).all(runs));
     }
 
     #[test]

@@ -34,6 +34,9 @@ use super::owner::Owners;
 use super::probing::{ProbeTask, VERDICTS_MAX};
 use crate::host::child_process::TOKEN_VARIABLES;
 
+/// How often a server looks whether it must take over the checks of one that is cut off.
+const CUT_OFF_LOOK: Duration = Duration::from_secs(2);
+
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
     watch_with(checks, None, Context::new(), stop).await;
@@ -88,6 +91,10 @@ pub fn watch_with(
         let mut term = None;
         let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
         reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // Nothing wakes this task when a server states that it is cut off.
+        let mut cut_off = Vec::new();
+        let mut cut_off_look = tokio::time::interval(CUT_OFF_LOOK);
+        cut_off_look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         watcher.apply_changes(&stop).await;
 
         loop {
@@ -118,6 +125,12 @@ pub fn watch_with(
                     Err(_) => return,
                 },
                 true = other_voters(&mut status, &mut voters) => watcher.reassign(&stop),
+                _ = cut_off_look.tick(), if voters.len() > 1 && cluster.is_server() => {
+                    let before = std::mem::replace(&mut cut_off, cut_off_voters(&cluster));
+                    if before != cut_off {
+                        watcher.reassign(&stop);
+                    }
+                }
             }
         }
     })
@@ -137,6 +150,19 @@ fn owners(cluster: &Cluster) -> Owners {
     let local = cluster.local_member();
     let voters: Vec<u64> = cluster.status().voters.iter().map(|peer| peer.id).collect();
     Owners::new(&local.name, local.raft_id, cluster.members(), &voters)
+        .without(&cut_off_voters(cluster))
+}
+
+/// The other voters that have no leader. While this node has none either, no result can be written
+/// anywhere, so it takes over no checks.
+fn cut_off_voters(cluster: &Cluster) -> Vec<u64> {
+    if cluster.is_cut_off() {
+        return Vec::new();
+    }
+    let voters = cluster.status().voters.into_iter().map(|voter| voter.id);
+    voters
+        .filter(|id| *id != cluster.node_id() && cluster.lacks_leader(*id))
+        .collect()
 }
 
 struct Watcher {
