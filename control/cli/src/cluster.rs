@@ -1,22 +1,19 @@
 //! `join`, `leave`, `force-leave` and `reload`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_node::login::kubernetes::{Departure, Kubernetes};
+use callboard_node::login::kubernetes::Departure;
 use clap::Args;
 use http::Method;
 
-use crate::client::{Api, ClientFlags, Target, success};
+use crate::client::{ClientFlags, Target, success};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_error, print_line};
+use crate::pod_hook;
 
 /// The timeout of `leave`, which waits until the other nodes know.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
-/// How often a pod that the other servers need asks whether they still do.
-const NEEDED_POLL: Duration = Duration::from_secs(2);
-/// How long that pod goes on without an answer. An uninstalled chart has taken its rights away.
-const NEEDED_WITHOUT_ANSWER: Duration = Duration::from_secs(30);
 
 /// Make an agent join a cluster
 #[derive(Debug, Args)]
@@ -32,12 +29,17 @@ pub(crate) struct Join {
 }
 
 /// Make an agent leave the cluster and stop
+///
+/// A server first gives up its vote. It stays if too few of the other voters respond.
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
     /// In a pod: leave only if its StatefulSet was scaled down and goes on without it. Otherwise
     /// wait while the other servers have no majority without it
     #[arg(long)]
     if_scaled_down: bool,
+    /// Stop a server even if it cannot give up its vote; writes may stop until it returns
+    #[arg(long, conflicts_with = "if_scaled_down")]
+    force: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -97,60 +99,35 @@ pub(crate) async fn join(join: Join) -> CommandResult {
 
 /// Runs `leave`.
 pub(crate) async fn leave(leave: Leave) -> CommandResult {
-    let target = Target::new("/v1/agent/leave");
     let api = leave.client.api()?;
     api.require_own_datacenter("leave").await?;
     if leave.if_scaled_down {
         let pod = &api.agent("Error reading the node's name").await?.node_name;
-        let Departure::ScaledAway { ordinal } = wait_until_spared(pod).await? else {
+        if pod_hook::wait_until_spared(&api, pod).await? != Departure::ScaledAway {
             return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);
-        };
-        wait_for_turn(&api, ordinal).await;
-    }
-
-    let answer = api
-        .ask(Method::PUT, target, Bytes::new(), LEAVE_TIMEOUT)
-        .await?;
-    success("Error leaving", answer)?;
-    print_line("Graceful leave complete")?;
-    Ok(0)
-}
-
-/// Holds the `preStop` hook of a server, and with it SIGTERM, while its stop would cost the others
-/// their majority. The rolling update of a StatefulSet does not wait for a pod that is down, and
-/// ignores the disruption budget.
-async fn wait_until_spared(pod: &str) -> Result<Departure, Failure> {
-    let mut last_needed: Option<Instant> = None;
-    loop {
-        // A new client each time, because the kubelet rotates the token.
-        match async { Kubernetes::own()?.departure(pod).await }.await {
-            Ok(Departure::BreaksMajority) => last_needed = Some(Instant::now()),
-            Ok(departure) => return Ok(departure),
-            Err(_) if last_needed.is_some_and(|at| at.elapsed() < NEEDED_WITHOUT_ANSWER) => {}
-            Err(error) => return Err(Failure::caused_by(Kind::Failed, "Error leaving", &error)),
         }
-        tokio::time::sleep(NEEDED_POLL).await;
     }
-}
 
-/// Holds the hook of a server that is scaled away until those with higher ordinals have lost their
-/// votes. They all get their hooks together, and a leave goes on without the leader's confirmation.
-/// So they could all stop as voters, and the rest would never have a quorum again.
-async fn wait_for_turn(api: &Api, ordinal: u64) {
-    // An error is waited out too. The kubelet ends the hook after the grace period.
-    while !has_turn(api, ordinal).await.unwrap_or(false) {
-        tokio::time::sleep(NEEDED_POLL).await;
+    let response = loop {
+        let target = Target::new("/v1/agent/leave").flag("force", leave.force);
+        let response = api
+            .ask(Method::PUT, target, Bytes::new(), LEAVE_TIMEOUT)
+            .await?;
+        match success("Error leaving", response) {
+            // The kubelet ends the hook after the grace period.
+            Err(refusal) if leave.if_scaled_down && refusal.kind == Kind::Conflict => {
+                tokio::time::sleep(pod_hook::POLL).await;
+            }
+            result => break result?,
+        }
+    };
+
+    // A server that keeps its vote says so.
+    match String::from_utf8_lossy(&response.body).trim() {
+        "" => print_line("Graceful leave complete")?,
+        caveat => print_line(caveat)?,
     }
-}
-
-async fn has_turn(api: &Api, ordinal: u64) -> Result<bool, Failure> {
-    const DOING: &str = "Error reading the voters";
-    let voters: Vec<String> = api.json(DOING, Target::new("/v1/status/peers")).await?;
-    let leader: String = api.json(DOING, Target::new("/v1/status/leader")).await?;
-
-    // Only a leader can take the vote away. A server that has never joined has none.
-    let is_last = voters.len() as u64 <= ordinal + 1;
-    Ok(is_last && (!leader.is_empty() || voters.is_empty()))
+    Ok(0)
 }
 
 /// Runs `force-leave`.

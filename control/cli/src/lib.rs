@@ -70,6 +70,7 @@ mod migrate;
 mod monitor;
 mod operator;
 mod output;
+mod pod_hook;
 mod progress;
 mod release;
 mod report_source;

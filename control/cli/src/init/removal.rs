@@ -6,6 +6,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use callboard_node::problems::read_quorum;
 use callboard_proto::api::health::ServiceEntry;
 use serde_json::json;
 use tokio::time::Instant;
@@ -69,11 +70,11 @@ pub(super) async fn hosts(
     for host in hosts {
         check_stopped(&api, host, &Units::of(&cluster, host).services()?).await?;
     }
-    check_majority(&api, hosts).await?;
+    let ordered = order_of_removal(&api, hosts).await?;
     let question = format!("Remove {} from the cluster, with all tokens?", names(hosts));
     consent.require(&question)?;
 
-    for host in hosts {
+    for host in ordered {
         remove_host(&cluster, host).await?;
         let former = cluster.addresses.clone();
         cluster = Directory::read(&cluster.path)?;
@@ -110,23 +111,29 @@ async fn check_stopped(api: &Api, host: &Node, services: &[String]) -> Result<()
     Ok(())
 }
 
-/// Fails if the voters that stay could not elect a leader.
-async fn check_majority(api: &Api, hosts: &[Node]) -> Result<(), Failure> {
-    let mut staying = raft_members(api).await?;
-    staying.retain(|server| server.voter);
-    staying.retain(|server| !hosts.iter().any(|host| is_peer(server, host)));
+/// Returns the hosts in an order in which the cluster lets each go. Fails if the voters that stay
+/// would have no majority.
+async fn order_of_removal<'a>(api: &Api, hosts: &'a [Node]) -> Result<Vec<&'a Node>, Failure> {
+    let quorum = read_quorum(api).await?;
+    let unknown = || Failure::new(Kind::Failed, "the voters cannot be read");
+    let quorum = quorum.value().cloned().ok_or_else(unknown)?;
 
-    let members = members(api).await?;
-    let alive = staying
-        .iter()
-        .filter(|server| status(&members, &server.node) == Some("alive"))
-        .count();
-    if alive * 2 > staying.len() {
-        return Ok(());
+    // A voter that does not respond goes first, because the others may have to stay until then.
+    let responds = |host: &Node| {
+        let mut voters = quorum.voters.iter();
+        voters.any(|voter| is_at(&voter.address, host) && voter.responds)
+    };
+    let mut ordered: Vec<&Node> = hosts.iter().collect();
+    ordered.sort_by_key(|host| responds(host));
+
+    let staying = quorum.without(|voter| hosts.iter().any(|host| is_at(&voter.address, host)));
+    if staying.has_majority() {
+        return Ok(ordered);
     }
     let text = format!(
-        "{alive} of the {} other voters are alive, which is no majority",
-        staying.len()
+        "{} of the {} other voters are alive, which is no majority",
+        staying.responding(),
+        staying.voters.len()
     );
     Err(Failure::new(Kind::Conflict, text)
         .hint("first start or remove those that are down; `callboard status` names them"))
@@ -189,7 +196,7 @@ async fn forget(api: &Api, host: &Node) -> Result<bool, Failure> {
     let doing = "removing the node";
     let status = status(&members(api).await?, &host.name);
     let peers = raft_members(api).await?;
-    let peer = peers.iter().find(|peer| is_peer(peer, host));
+    let peer = peers.iter().find(|peer| is_at(&peer.address, host));
 
     match (status, peer) {
         (Some("failed"), _) => {
@@ -214,8 +221,8 @@ async fn forget(api: &Api, host: &Node) -> Result<bool, Failure> {
 }
 
 /// Compares addresses, because a peer that gossip does not know may have no name.
-fn is_peer(peer: &RaftServer, host: &Node) -> bool {
-    let address = peer.address.parse::<SocketAddr>();
+fn is_at(peer: &str, host: &Node) -> bool {
+    let address = peer.parse::<SocketAddr>();
     address.is_ok_and(|address| address.ip() == host.address)
 }
 
