@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `membership`, `join_command`, `default_ports`, `default_address` | forming, joining and leaving a cluster |
 //! | `identity` | wrong clusters, copied and lost data directories, a lost majority |
+//! | `repairs`, `half_network` | what an operator does to a damaged cluster; cuts between some hosts |
 //! | `leader_failure` | leaders that hang, lose their disk or their quorum, or are stopped |
 //! | `pauses`, `renamed` | servers that wake from a pause, or return under other names |
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
@@ -39,6 +40,7 @@ mod expensive_writes;
 // Only Linux can change the limits of another process.
 #[cfg(target_os = "linux")]
 mod full_host;
+mod half_network;
 mod history;
 mod identity;
 mod join_command;
@@ -56,6 +58,7 @@ mod planned_changes;
 mod readable_secrets;
 mod readiness;
 mod renamed;
+mod repairs;
 mod size;
 mod undisturbed;
 mod upgrade;

@@ -20,6 +20,7 @@
 //! | `length` | the running time of a suite |
 //! | `namespace` | a network namespace |
 //! | `network` | a network namespace with a link that can be cut |
+//! | `lan` | several such hosts, with a firewall between any two |
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
@@ -47,6 +48,7 @@ pub mod disk;
 pub mod dns;
 pub mod failing_service;
 pub mod http;
+pub mod lan;
 pub mod length;
 pub mod manual;
 pub mod member;

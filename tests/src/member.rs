@@ -28,7 +28,7 @@ pub struct Member {
     /// The address of its DNS server, if it has one.
     pub dns: Option<SocketAddr>,
     /// The address of its gossip.
-    gossip: String,
+    pub gossip: String,
     /// The node name.
     pub name: String,
     command: Command,

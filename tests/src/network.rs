@@ -115,7 +115,7 @@ impl Network {
     }
 }
 
-fn thread_id() -> u32 {
+pub(crate) fn thread_id() -> u32 {
     let link = std::fs::read_link("/proc/thread-self").expect("network namespaces imply Linux");
     link.file_name()
         .and_then(|name| name.to_str()?.parse().ok())

@@ -45,6 +45,26 @@ pub fn find_everywhere(nodes: &[Http], kinds: &[&str]) {
     );
 }
 
+/// Waits until a node lists a problem of a kind whose text or remedy has some words, and returns it.
+///
+/// # Panics
+/// When it does not.
+#[must_use]
+pub fn until_listed(node: Http, kind: &str, words: &str) -> Value {
+    let has_words = |problem: &Value| problem.to_string().contains(words);
+    wait::until(&format!("the problem {kind}: {words}"), LIMIT, || {
+        listed(node, kind).filter(has_words)
+    })
+}
+
+/// The first problem of a kind that a node lists.
+#[must_use]
+pub fn listed(node: Http, kind: &str) -> Option<Value> {
+    let report = node.get("/v1/status/problems").ok().json();
+    let problems = report["Problems"].as_array()?;
+    problems.iter().find(|it| it["Kind"] == kind).cloned()
+}
+
 /// The problem of a kind as `status` lists it, if `doctor` has the same subject and remedy.
 fn in_status_and_doctor(address: &str, kind: &str) -> Option<Value> {
     let problem = report_rows(address, "status", "Problems")
