@@ -81,7 +81,7 @@ impl Stage {
         let path = format!("/v1/health/service/{service}?passing&stale");
         let rows = self.api(host).get(&path).ok().json();
         let node = |row: &Value| text(&row["Node"]["Node"]);
-        rows.as_array().unwrap().iter().map(node).collect()
+        rows.as_array().expect("a list").iter().map(node).collect()
     }
 }
 

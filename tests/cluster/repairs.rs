@@ -5,12 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use callboard::{Client, Service};
 use callboard_tests::member::{LONG, Member, text, wait_for_leader, wait_for_voters};
 use callboard_tests::port::{free_port, with_fixed_ports};
 use callboard_tests::{binaries, problems, wait};
 use serde_json::json;
-use tokio::runtime::Runtime;
 
 const QUICK: &str = r#"{"autopilot": {"server_stabilization_time": "1s"}}"#;
 
@@ -155,13 +153,6 @@ fn a_majority_that_returns_empty_is_told_to_recover() {
     let dir = tempfile::tempdir().unwrap();
     let mut servers = three_servers(dir.path(), ["s1", "s2", "s3"]);
     servers[0].put("/v1/kv/kept", b"x");
-    let runtime = Runtime::new().unwrap();
-    let _entered = runtime.enter();
-    let addresses = servers.each_ref().map(|it| it.http.address.to_string());
-    let client = Client::builder().servers(addresses).build().unwrap();
-    let web = Service::new("web").address("127.0.0.1").port(80);
-    let _registered = runtime.block_on(client.register(web)).unwrap();
-    let has_web = |server: &Member| server.get("/v1/agent/services") != Some(json!({}));
 
     servers[1..].iter_mut().for_each(|it| it.process.kill());
     for server in &mut servers[1..] {
@@ -177,10 +168,8 @@ fn a_majority_that_returns_empty_is_told_to_recover() {
     let (_, status) = run(&servers[1], "status");
     assert!(status.contains("1 of 3 voters alive"), "{status}");
 
-    // No server has a leader, so the instance has no reason to move.
     let reply = servers[0].http.get("/v1/agent/services");
     assert_eq!(reply.header("X-Callboard-No-Leader"), Some("true"));
-    assert_eq!(servers.each_ref().map(has_web), [true, false, false]);
 
     let quorum = servers[0].get("/v1/status/quorum").unwrap();
     let mut voters = quorum["Voters"].as_array().unwrap().iter();

@@ -322,11 +322,12 @@ impl RpcClient {
             self.detour.doubt();
             self.detour.until_needed(to).await;
         };
+        // Boxed, because the futures of all handlers that forward contain this one.
+        let sending =
+            Box::pin(self.request_directly(through.unwrap_or(to), lane, request, timeout));
         let response = tokio::select! {
             biased;
-            response = self.request_directly(through.unwrap_or(to), lane, request, timeout) => {
-                response
-            }
+            response = sending => response,
             () = superseded, if through.is_none() => {
                 let reason = "the link is cut".to_owned();
                 Err(RpcError::NoResponse { to, reason })
