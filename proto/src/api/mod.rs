@@ -37,6 +37,8 @@ pub mod traffic;
 pub mod txn;
 mod unused_fields;
 pub mod valid;
+#[doc(hidden)]
+pub mod watched_entry;
 
 // Config entries build on this module, so their bodies are defined above it. Only their paths are
 // here.

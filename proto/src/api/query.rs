@@ -23,8 +23,8 @@ pub fn escape(text: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(text, PLAIN)
 }
 
-/// The parameter of `GET /v1/health/service/:name` that requests the slot of each instance. An
-/// extension of Callboard: a server that does not support it responds without slots.
+/// The parameter of `GET /v1/health/service/:name` that requests the slot of each instance, and
+/// why its checks fail. An extension of Callboard: other servers respond without these.
 pub const SLOTS_PARAM: &str = "slots";
 
 /// The parameter of `GET /v1/config/:kind` that requests the entries as callers follow them, with

@@ -11,7 +11,7 @@ pub use message::{
     CallStatus, DUPLICATE_IDENTITY, FailureKind, QUOTA_REACHED, is_duplicate_identity,
 };
 pub use output::{
-    DRAINING_OUTPUT, PROCESS_ENDED, condition_of, condition_of_check, listens_elsewhere,
-    only_timed_out,
+    DRAINING_OUTPUT, PROCESS_ENDED, RUNTIME_STUCK, condition_of, condition_of_check,
+    listens_elsewhere, only_timed_out,
 };
 pub use row_marks::{mark_check, mark_instance, unmark_check, unmark_instance};

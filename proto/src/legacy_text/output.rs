@@ -10,6 +10,9 @@ pub const DRAINING_OUTPUT: &str = "draining: finishing requests before leaving";
 pub const PROCESS_ENDED: &str =
     "Process ended: its connection to the registry closed, and no heartbeat followed";
 
+/// How the SDK's output begins while the application's runtime runs no task.
+pub const RUNTIME_STUCK: &str = "the application's runtime has been stuck for ";
+
 /// How the outputs of probes name their action: Callboard's, then Consul's.
 const PROBES: [&str; 10] = [
     "HTTP ",
@@ -30,8 +33,8 @@ const TIMEOUTS: [&str; 4] = [
     "i/o timeout",
     "context deadline exceeded",
 ];
-/// How the output of a script, or of a function in the SDK, begins if it was cut off.
-const CUT_OFF: [&str; 2] = ["Timed out (", "no result within "];
+/// How the output of a script, or of a function or the runtime in the SDK, begins if it was cut off.
+const CUT_OFF: [&str; 3] = ["Timed out (", "no result within ", RUNTIME_STUCK];
 
 /// Reads the condition of a stored check.
 #[must_use]
@@ -107,7 +110,16 @@ fn lists_only_timeouts(output: &str) -> bool {
 fn is_timeout(output: &str) -> bool {
     let begins_with = |starts: &[&str]| starts.iter().any(|start| output.starts_with(start));
     let names_timeout = TIMEOUTS.iter().any(|phrase| output.contains(phrase));
-    begins_with(&CUT_OFF) || (begins_with(&PROBES) && names_timeout)
+    begins_with(&CUT_OFF) || (begins_with(&PROBES) && names_timeout && !quotes_grpc_server(output))
+}
+
+/// Whether the output has the message of a gRPC server, which can say anything. Consul's own timeout
+/// has the form of such a message, with one fixed text.
+fn quotes_grpc_server(output: &str) -> bool {
+    match output.strip_prefix("rpc error: code = ") {
+        Some(status) => status != "DeadlineExceeded desc = context deadline exceeded",
+        None => output.contains(": grpc-status "),
+    }
 }
 
 #[cfg(test)]
@@ -147,6 +159,8 @@ mod tests {
             "Timed out (30s) running check",
             "Get \"http://a\": context deadline exceeded (Client.Timeout exceeded)",
             "dial tcp 10.0.0.1:80: i/o timeout",
+            "rpc error: code = DeadlineExceeded desc = context deadline exceeded",
+            "the application's runtime has been stuck for 3.1 s",
         ] {
             assert!(only_timed_out(output), "{output}");
         }
@@ -158,6 +172,8 @@ mod tests {
             "",
             "draining: finishing requests before leaving",
             "db: timed out after 2s",
+            "gRPC check a:1: grpc-status 14: database ping: context deadline exceeded",
+            "rpc error: code = Unknown desc = database ping: context deadline exceeded",
             "HTTP GET http://a: 503 Service Unavailable Output: db: timed out after 2s",
             "no licence; http /: HTTP GET http://a/: timed out after 2s",
             "starting: HTTP GET http://a/: timed out after 2s",

@@ -40,7 +40,7 @@ pub(crate) async fn resolve(
     deadline: Instant,
 ) -> Result<Vec<SocketAddr>, ProbeError> {
     let Some((host, port)) = address.rsplit_once(':') else {
-        return Err(ProbeError(format!(
+        return Err(ProbeError::new(format!(
             "{address} has no port; the target of a check is host:port"
         )));
     };
@@ -49,16 +49,20 @@ pub(crate) async fn resolve(
     let found = match timeout_at(deadline, lookup_host(local.as_deref().unwrap_or(address))).await {
         Ok(Ok(found)) => found.take(ADDRESSES_MAX).collect::<Vec<SocketAddr>>(),
         Ok(Err(error)) => {
-            return Err(ProbeError(format!(
+            return Err(ProbeError::new(format!(
                 "resolving {address}: {}",
                 describe_io(&error)
             )));
         }
-        Err(_elapsed) => return Err(ProbeError(format!("resolving {address}: timed out"))),
+        Err(_elapsed) => {
+            return Err(ProbeError::timed_out(format!(
+                "resolving {address}: timed out"
+            )));
+        }
     };
 
     if found.is_empty() {
-        return Err(ProbeError(format!("resolving {address}: no address")));
+        return Err(ProbeError::new(format!("resolving {address}: no address")));
     }
     Ok(found)
 }
@@ -74,14 +78,14 @@ pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStrea
         let untried = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
         let attempt_deadline = now + deadline.saturating_duration_since(now) / untried;
 
-        let reason = match timeout_at(attempt_deadline, TcpStream::connect(to)).await {
+        let error = match timeout_at(attempt_deadline, TcpStream::connect(to)).await {
             Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => describe_io(&error),
-            Err(_elapsed) => "timed out".into(),
+            Ok(Err(error)) => ProbeError::of_connect(&error),
+            Err(_elapsed) => ProbeError::timed_out("timed out"),
         };
-        failures.push(format!("connecting to {to}: {reason}"));
+        failures.push(error.during(format_args!("connecting to {to}")));
     }
-    Err(ProbeError(failures.join("; ")))
+    Err(ProbeError::of_all(&failures))
 }
 
 /// Opens the connection for one run of a health check: TCP to `address` (`host:port`), with a TLS
@@ -103,10 +107,7 @@ pub(crate) async fn open(
             .await
             .map_err(|error| {
                 let path = path.display();
-                ProbeError(format!(
-                    "connecting to unix:{path}: {}",
-                    describe_io(&error)
-                ))
+                ProbeError::of_connect(&error).during(format_args!("connecting to unix:{path}"))
             })?;
         return Ok(Box::new(stream));
     }
@@ -174,14 +175,15 @@ mod tests {
             .await
             .unwrap();
         drop(listener);
-        let Err(ProbeError(text)) = connect(&format!("127.0.0.1:{port}"), deadline).await else {
+        let Err(ProbeError { text, .. }) = connect(&format!("127.0.0.1:{port}"), deadline).await
+        else {
             panic!("no process listens")
         };
         assert_eq!(
             text,
             format!("connecting to 127.0.0.1:{port}: connection refused")
         );
-        let Err(ProbeError(text)) = connect("no-port-here", deadline).await else {
+        let Err(ProbeError { text, .. }) = connect("no-port-here", deadline).await else {
             panic!("there is no port")
         };
         assert!(text.starts_with("no-port-here has no port"), "{text}");

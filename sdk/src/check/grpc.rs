@@ -44,7 +44,7 @@ pub(crate) async fn run(
     deadline: Instant,
 ) -> Result<ProbeResponse, ProbeError> {
     let target = target(address, service);
-    let with_target = |error: ProbeError| ProbeError(format!("gRPC check {target}: {error}"));
+    let with_target = |error: ProbeError| error.during(format_args!("gRPC check {target}"));
 
     let stream = open(network, address, tls, Alpn::H2, deadline)
         .await
@@ -88,12 +88,15 @@ async fn check_health(
         .scheme(scheme)
         .authority(authority)
         .path_and_query("/grpc.health.v1.Health/Check");
-    let request = Request::post(uri.build().map_err(|error| ProbeError(error.to_string()))?)
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .header("user-agent", USER_AGENT)
-        .body(())
-        .map_err(|error| ProbeError(error.to_string()))?;
+    let request = Request::post(
+        uri.build()
+            .map_err(|error| ProbeError::new(error.to_string()))?,
+    )
+    .header("content-type", "application/grpc")
+    .header("te", "trailers")
+    .header("user-agent", USER_AGENT)
+    .body(())
+    .map_err(|error| ProbeError::new(error.to_string()))?;
 
     drive(connection, exchange(sender, request, service)).await
 }
@@ -112,7 +115,10 @@ async fn exchange(
 
     let response = response.await.map_err(h2_failure)?;
     if !response.status().is_success() {
-        return Err(ProbeError(format!("HTTP status {}", response.status())));
+        return Err(ProbeError::new(format!(
+            "HTTP status {}",
+            response.status()
+        )));
     }
 
     // No flow-control capacity is released, because the initial window exceeds the accepted size.
@@ -121,7 +127,7 @@ async fn exchange(
     while let Some(chunk) = body.data().await {
         let chunk = chunk.map_err(h2_failure)?;
         if message.len() + chunk.len() > RESPONSE_MAX {
-            return Err(ProbeError(format!(
+            return Err(ProbeError::new(format!(
                 "the response is longer than {RESPONSE_MAX} bytes"
             )));
         }
@@ -135,7 +141,7 @@ async fn exchange(
 }
 
 fn h2_failure(error: h2::Error) -> ProbeError {
-    ProbeError(describe(&error))
+    ProbeError::new(describe(&error))
 }
 
 /// Fails unless `grpc-status` is OK. The error includes `grpc-message`.
@@ -145,10 +151,10 @@ fn check_grpc_status(headers: &HeaderMap) -> Result<(), ProbeError> {
         Some("0") => Ok(()),
         None => Err(ProbeError::new("the response has no grpc-status")),
         Some(code) => match text("grpc-message").unwrap_or_default() {
-            "" => Err(ProbeError(format!("grpc-status {code}"))),
+            "" => Err(ProbeError::new(format!("grpc-status {code}"))),
             encoded => {
                 let message = percent_encoding::percent_decode_str(encoded).decode_utf8_lossy();
-                Err(ProbeError(format!("grpc-status {code}: {message}")))
+                Err(ProbeError::new(format!("grpc-status {code}: {message}")))
             }
         },
     }

@@ -11,6 +11,9 @@ use super::http2::{drive, handshake};
 use super::response::ProbeResponse;
 use super::tls::Alpn;
 
+/// How the output of a failed ping begins.
+pub(crate) const FAILED: &str = "HTTP2 ping failed";
+
 pub(crate) async fn run(
     network: &Network,
     address: &str,
@@ -19,7 +22,7 @@ pub(crate) async fn run(
 ) -> Result<ProbeResponse, ProbeError> {
     let stream = open(network, address, tls, Alpn::H2, deadline)
         .await
-        .map_err(|error| failed(&error.0))?;
+        .map_err(|error| error.during(FAILED))?;
 
     // Without the sender the connection would close before the ping is acknowledged.
     let (_sender, mut connection) = handshake(stream)
@@ -38,7 +41,6 @@ pub(crate) async fn run(
     }
 }
 
-/// Builds the output of a failed ping.
-pub(crate) fn failed(why: &str) -> ProbeError {
-    ProbeError(format!("HTTP2 ping failed: {why}"))
+fn failed(why: &str) -> ProbeError {
+    ProbeError::new(why).during(FAILED)
 }

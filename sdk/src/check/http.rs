@@ -40,7 +40,7 @@ pub(crate) async fn run(
     deadline: Instant,
 ) -> Result<ProbeResponse, ProbeError> {
     let with_target =
-        |error: ProbeError| ProbeError(format!("HTTP {} {}: {error}", probe.method, probe.url));
+        |error: ProbeError| error.during(format_args!("HTTP {} {}", probe.method, probe.url));
 
     let mut hop = Hop::from_definition(probe).map_err(with_target)?;
     for _ in 0..=REDIRECTS_MAX {
@@ -56,7 +56,7 @@ pub(crate) async fn run(
         }
     }
 
-    Err(with_target(ProbeError(format!(
+    Err(with_target(ProbeError::new(format!(
         "stopped after {REDIRECTS_MAX} redirects"
     ))))
 }
@@ -97,9 +97,9 @@ impl Hop {
     fn from_definition(probe: &HttpProbe) -> Result<Hop, ProbeError> {
         // This parser also accepts characters such as spaces, and percent-encodes them.
         let uri = redirect::parse(&probe.url)
-            .map_err(|error| ProbeError(format!("not a URL: {error}")))?;
+            .map_err(|error| ProbeError::new(format!("not a URL: {error}")))?;
         let method = Method::from_bytes(probe.method.as_bytes())
-            .map_err(|error| ProbeError(error.to_string()))?;
+            .map_err(|error| ProbeError::new(error.to_string()))?;
 
         let mut headers = HeaderMap::new();
         for (name, value) in &probe.header {
@@ -108,7 +108,7 @@ impl Hop {
                 HeaderValue::try_from(&**value),
             ) {
                 (Ok(name), Ok(value)) => headers.append(name, value),
-                _ => return Err(ProbeError(format!("not a header: {name:?}"))),
+                _ => return Err(ProbeError::new(format!("not a header: {name:?}"))),
             };
         }
 
@@ -165,7 +165,7 @@ impl Hop {
             let response = sender
                 .send_request(request)
                 .await
-                .map_err(|error| ProbeError(describe(&error)))?;
+                .map_err(|error| ProbeError::new(describe(&error)))?;
             let status = response.status();
 
             if probe.follow_redirects
@@ -192,7 +192,7 @@ impl Hop {
         let mut request = Request::new(Full::new(self.body.clone()));
         *request.uri_mut() = path
             .parse()
-            .map_err(|error| ProbeError(format!("not a path: {error}")))?;
+            .map_err(|error| ProbeError::new(format!("not a path: {error}")))?;
         request.method_mut().clone_from(&self.method);
         request.headers_mut().clone_from(&self.headers);
 
@@ -202,7 +202,7 @@ impl Hop {
                 .port()
                 .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
             let host =
-                HeaderValue::try_from(host).map_err(|error| ProbeError(error.to_string()))?;
+                HeaderValue::try_from(host).map_err(|error| ProbeError::new(error.to_string()))?;
             request.headers_mut().insert(HOST, host);
         }
         Ok(request)
@@ -210,8 +210,9 @@ impl Hop {
 
     /// Returns the request that a redirect asks for.
     fn follow(mut self, status: StatusCode, location: &str) -> Result<Hop, ProbeError> {
-        let next = redirect::resolve(&self.uri, location)
-            .ok_or_else(|| ProbeError(format!("redirected to {location:?}, which is no URL")))?;
+        let next = redirect::resolve(&self.uri, location).ok_or_else(|| {
+            ProbeError::new(format!("redirected to {location:?}, which is no URL"))
+        })?;
 
         if let Some(method) = redirect::method_after(status, &self.method) {
             self.method = method;
@@ -251,7 +252,7 @@ async fn handshake(
         .ignore_invalid_headers_in_responses(true)
         .handshake(TokioIo::new(stream))
         .await
-        .map_err(|error| ProbeError(describe(&error)))
+        .map_err(|error| ProbeError::new(describe(&error)))
 }
 
 /// Returns the credentials of a URL as an `Authorization` header (RFC 7617).

@@ -54,7 +54,7 @@ pub use probe::{Context, Report, probe};
 #[doc(hidden)]
 pub use self::{
     closure::Closure,
-    probe::timeout,
+    probe::{probe_with_cause, timeout},
     runner::{CheckResult, News, NotRun, Runner},
 };
 #[doc(hidden)]

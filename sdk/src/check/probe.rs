@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::CheckStatus;
+use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, Probe};
 use callboard_proto::duration::GoDuration;
 use tokio::time::{Instant, timeout_at};
@@ -111,6 +112,12 @@ pub fn timeout(definition: &CheckDefinition) -> Duration {
 ///
 /// TTL and alias checks are not run; their report is critical and says so.
 pub async fn probe(definition: &CheckDefinition, context: &Context) -> Report {
+    let (report, _cause) = probe_with_cause(definition, context).await;
+    report
+}
+
+/// As [`probe`], and also returns why the run has failed.
+pub async fn probe_with_cause(definition: &CheckDefinition, context: &Context) -> (Report, Cause) {
     let started = Instant::now();
     report(
         start(definition, context, started).await,
@@ -135,7 +142,7 @@ fn start<'a>(
 }
 
 /// Runs a function once, with the timeout and output limit of a definition.
-pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> Report {
+pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> (Report, Cause) {
     let started = Instant::now();
     let limit = timeout(definition);
     let result = match timeout_at(started + limit, closure.run()).await {
@@ -143,28 +150,34 @@ pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> Rep
             status,
             clip(output, definition.output_max),
         )),
-        Err(_elapsed) => Err(ProbeError(timed_out(limit))),
+        Err(_elapsed) => Err(timed_out(limit)),
     };
     report(result, started, definition.output_max)
 }
 
 /// Converts the result of a run. An error is critical, and its text is cut at `max` bytes.
-fn report(result: Result<ProbeResponse, ProbeError>, started: Instant, max: usize) -> Report {
+fn report(
+    result: Result<ProbeResponse, ProbeError>,
+    started: Instant,
+    max: usize,
+) -> (Report, Cause) {
     match result {
-        Ok(ProbeResponse {
-            status,
-            output,
-            received,
-        }) => Report {
-            status,
-            output,
-            latency: received.then(|| started.elapsed()),
-        },
-        Err(ProbeError(text)) => Report {
-            status: CheckStatus::Critical,
-            output: clip(text, max),
-            latency: None,
-        },
+        Ok(response) => {
+            let report = Report {
+                status: response.status,
+                output: response.output,
+                latency: response.received.then(|| started.elapsed()),
+            };
+            (report, Cause::Other)
+        }
+        Err(error) => {
+            let report = Report {
+                status: CheckStatus::Critical,
+                output: clip(error.text, max),
+                latency: None,
+            };
+            (report, error.cause)
+        }
     }
 }
 
@@ -180,7 +193,7 @@ async fn run(
     limit: Duration,
 ) -> Result<ProbeResponse, ProbeError> {
     let network = &context.network;
-    let timeout_error = |action: String| ProbeError(format!("{action}: {}", timed_out(limit)));
+    let timeout_error = |action: String| timed_out(limit).during(action);
 
     match probe {
         Probe::Http(request) => {
@@ -212,19 +225,18 @@ async fn run(
             let running = h2ping::run(network, address, tls.as_ref(), deadline);
             timeout_at(deadline, running)
                 .await
-                .map_err(|_elapsed| h2ping::failed(&timed_out(limit)))?
+                .map_err(|_elapsed| timed_out(limit).during(h2ping::FAILED))?
         }
         // `start` runs scripts itself and never passes one here. TTL and alias checks have nothing
         // to run: their status is set from outside.
-        Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError(format!(
-            "a {} check cannot be run",
-            probe.kind()
-        ))),
+        Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError::new(
+            format!("a {} check cannot be run", probe.kind()),
+        )),
     }
 }
 
-fn timed_out(limit: Duration) -> String {
-    format!("timed out after {}", GoDuration::from(limit))
+fn timed_out(limit: Duration) -> ProbeError {
+    ProbeError::timed_out(format!("timed out after {}", GoDuration::from(limit)))
 }
 
 #[cfg(unix)]

@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use callboard_proto::CheckStatus;
+use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, Figures, Probe};
 use callboard_proto::text::Text;
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::closure::Closure;
 use super::limits::Quality;
-use super::probe::{Context, Report, call, probe};
+use super::probe::{Context, Report, call, probe_with_cause};
 use super::process_usage::{ProcessMonitor, Usage};
 use super::schedule::{Debounce, Step, first_delay, pause};
 use crate::system::process::ProcessError;
@@ -62,6 +63,7 @@ pub struct Runner {
     work: Work,
     status: CheckStatus,
     output: Text,
+    cause: Cause,
     debounce: Debounce,
     quality: Quality,
     monitor: Option<ProcessMonitor>,
@@ -104,6 +106,7 @@ impl Runner {
             work,
             status,
             output: Text::from(""),
+            cause: Cause::Other,
             debounce,
             quality,
             monitor,
@@ -128,6 +131,13 @@ impl Runner {
         self
     }
 
+    /// Sets the cause that belongs to the output of [`Self::with_output`].
+    #[must_use]
+    pub fn with_cause(mut self, cause: Cause) -> Runner {
+        self.cause = cause;
+        self
+    }
+
     /// Sets the output that is already known, so that it is not reported as new.
     #[must_use]
     pub fn with_output(mut self, output: Text) -> Runner {
@@ -138,7 +148,17 @@ impl Runner {
     /// Runs the check until `end`, and passes a result to `sink` after each run, even if nothing
     /// changed, because it can serve as a heartbeat. `sink` must not block. A run in progress
     /// at `end` is cancelled, and its script killed.
-    pub async fn run(mut self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
+    pub async fn run(self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
+        self.run_with_causes(|result, _cause| sink(result), end)
+            .await;
+    }
+
+    /// As [`Self::run`], and passes with each result why the check fails.
+    pub async fn run_with_causes(
+        mut self,
+        mut sink: impl FnMut(CheckResult, Cause),
+        end: CancellationToken,
+    ) {
         let mut wait = first_delay(self.definition.interval, fastrand::f64());
         loop {
             let step = async {
@@ -150,21 +170,22 @@ impl Runner {
                 () = end.cancelled() => return,
                 result = step => result,
             };
-            sink(result);
+            sink(result, self.cause);
             wait = pause(self.definition.interval);
         }
     }
 
     /// Runs the check once, and applies the limits and then the thresholds to its result.
     async fn once(&mut self) -> CheckResult {
+        let (report, cause) = match &self.work {
+            Work::Probe(context) => probe_with_cause(&self.definition, context).await,
+            Work::Closure(closure) => call(&self.definition, closure).await,
+        };
         let Report {
             status,
             output,
             latency,
-        } = match &self.work {
-            Work::Probe(context) => probe(&self.definition, context).await,
-            Work::Closure(closure) => call(&self.definition, closure).await,
-        };
+        } = report;
 
         if let Some(latency) = latency {
             self.quality.observe(latency.as_secs_f64());
@@ -178,7 +199,7 @@ impl Runner {
             output = format!("{output}{separator}memory and CPU are unknown: {error}");
         }
 
-        let news = self.apply(status, output);
+        let news = self.apply(status, output, cause);
         CheckResult {
             news,
             status: self.status,
@@ -188,11 +209,12 @@ impl Runner {
     }
 
     /// Applies one result and returns what it changed.
-    fn apply(&mut self, result: CheckStatus, output: String) -> News {
+    fn apply(&mut self, result: CheckStatus, output: String, cause: Cause) -> News {
         let Step::Publish(status) = self.debounce.step(result) else {
             return News::Nothing;
         };
 
+        self.cause = cause;
         let news = if status != self.status {
             News::Status
         } else if *output != *self.output {

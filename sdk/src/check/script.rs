@@ -36,7 +36,7 @@ pub(crate) async fn run(
         return Err(ProbeError::new("the script has no program"));
     };
     let failed =
-        |error: io::Error| ProbeError(format!("running {program}: {}", describe_io(&error)));
+        |error: io::Error| ProbeError::new(format!("running {program}: {}", describe_io(&error)));
     let (mut group, mut pipe) = start(args, hidden).map_err(failed)?;
 
     let mut tail = Tail::new(output_max);
@@ -44,7 +44,7 @@ pub(crate) async fn run(
         group.kill();
         // Collects the killed process, so that the next run starts after its end.
         group.child.wait().await.map_err(failed)?;
-        return Err(ProbeError(format!(
+        return Err(ProbeError::timed_out(format!(
             "Timed out ({}) running check",
             GoDuration::from(limit)
         )));

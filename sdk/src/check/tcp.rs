@@ -19,7 +19,7 @@ pub(crate) async fn run(
     let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
     let mut stream = open(network, address, tls, Alpn::Any, deadline)
         .await
-        .map_err(|error| ProbeError(format!("{protocol} connect {address}: {error}")))?;
+        .map_err(|error| error.during(format_args!("{protocol} connect {address}")))?;
 
     if tls.is_some() {
         // Closes the TLS session properly, to avoid an error in the server's log. The check has

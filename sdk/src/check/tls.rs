@@ -95,7 +95,7 @@ impl TlsClients {
             &tls.server_name
         };
         let server = ServerName::try_from(name.to_owned()).map_err(|_invalid_name| {
-            ProbeError(format!(
+            ProbeError::new(format!(
                 "TLS: {name:?} is neither a DNS name nor an IP address"
             ))
         })?;
@@ -104,7 +104,7 @@ impl TlsClients {
         let handshake = TlsConnector::from(config).connect(server, stream);
         handshake.await.map_err(|error| {
             let hint = hint(&error);
-            ProbeError(format!("TLS with {name}: {}{hint}", describe_io(&error)))
+            ProbeError::new(format!("TLS with {name}: {}{hint}", describe_io(&error)))
         })
     }
 
@@ -153,7 +153,7 @@ fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Pro
 
 fn client(verifier: Verifier) -> Result<ClientConfig, ProbeError> {
     let builder =
-        versions(crypto_provider()).map_err(|error| ProbeError(format!("TLS: {error}")))?;
+        versions(crypto_provider()).map_err(|error| ProbeError::new(format!("TLS: {error}")))?;
     Ok(builder
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))

@@ -9,14 +9,14 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
 use super::dial::resolve;
-use super::error::{ProbeError, describe_io};
+use super::error::ProbeError;
 use super::response::ProbeResponse;
 
 /// The datagram. Some servers take an empty one for the end of their input.
 const MESSAGE: &[u8] = b"\n";
 
 pub(crate) async fn run(address: &str, deadline: Instant) -> Result<ProbeResponse, ProbeError> {
-    let with_target = |error: ProbeError| ProbeError(format!("UDP connect {address}: {error}"));
+    let with_target = |error: ProbeError| error.during(format_args!("UDP connect {address}"));
 
     let mut failures = Vec::new();
     for to in resolve(address, deadline).await.map_err(with_target)? {
@@ -28,10 +28,12 @@ pub(crate) async fn run(address: &str, deadline: Instant) -> Result<ProbeRespons
                 );
                 return Ok(if replied { response } else { response.silent() });
             }
-            Err(error) => failures.push(format!("asking {to}: {}", describe_io(&error))),
+            Err(error) => {
+                failures.push(ProbeError::of_connect(&error).during(format_args!("asking {to}")));
+            }
         }
     }
-    Err(with_target(ProbeError(failures.join("; "))))
+    Err(with_target(ProbeError::of_all(&failures)))
 }
 
 /// Returns whether a reply arrived in time.

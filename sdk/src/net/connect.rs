@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::condition;
 use callboard_proto::http2::STREAM_ERRORS_MAX;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -72,6 +73,15 @@ pub enum ConnectError {
         /// The limit.
         max: usize,
     },
+}
+
+/// Returns why a health check fails whose connection has failed with this error.
+pub(crate) fn cause_of_connect_error(error: &std::io::Error) -> condition::Cause {
+    match error.kind() {
+        std::io::ErrorKind::ConnectionRefused => condition::Cause::NotListening,
+        std::io::ErrorKind::TimedOut => condition::Cause::TimedOut,
+        _ => condition::Cause::Other,
+    }
 }
 
 /// Opens a connection within a timeout.

@@ -39,6 +39,7 @@ mod verifier;
 pub use address::Address;
 pub use chunk::Chunk;
 pub use connect::ConnectError;
+pub(crate) use connect::cause_of_connect_error;
 pub(crate) use connect::open;
 #[cfg(feature = "tls")]
 pub(crate) use crypto::crypto_provider;

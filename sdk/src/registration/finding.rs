@@ -2,7 +2,6 @@
 
 use callboard_proto::CheckStatus;
 use callboard_proto::condition::{Cause, Condition};
-use callboard_proto::legacy_text::condition_of;
 
 /// A status with its reasons.
 #[derive(Debug, Clone)]
@@ -16,25 +15,26 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A result that has only a text, as that of a probe or of an application's function. The text
-    /// may name a cause, but only the registration knows the phase.
+    /// A result that has only a text, as that of an application's function. Its words may be about
+    /// anything, so they name no cause.
     #[must_use]
     pub fn of_output(status: CheckStatus, output: String) -> Self {
-        let condition = Condition::caused_by(condition_of(&output).cause);
+        Self::of_probe(status, output, Cause::Other)
+    }
+
+    /// The result of a probe. Only the registration knows the phase.
+    #[must_use]
+    pub fn of_probe(status: CheckStatus, output: String, cause: Cause) -> Self {
         Self {
             status,
             output,
-            condition,
+            condition: Condition::caused_by(cause),
         }
     }
 
     /// A failure with a known cause.
     #[must_use]
     pub fn critical(cause: Cause, output: String) -> Self {
-        Self {
-            status: CheckStatus::Critical,
-            output,
-            condition: Condition::caused_by(cause),
-        }
+        Self::of_probe(CheckStatus::Critical, output, cause)
     }
 }

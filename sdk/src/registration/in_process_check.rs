@@ -20,6 +20,7 @@ use super::finding::Finding;
 use crate::check::{CheckResult, Context, Runner};
 #[cfg(feature = "check")]
 use crate::error::Error;
+use crate::net::cause_of_connect_error;
 
 /// Runs a check once.
 type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Finding> + Send>> + Send + Sync;
@@ -119,9 +120,16 @@ impl InProcessCheck {
     /// Builds a check that passes while a TCP connection to `host:port` can be opened.
     pub fn tcp(address: impl Into<String>, interval: Duration) -> Self {
         let address: Arc<str> = address.into().into();
-        Self::new(format!("tcp {address}"), interval, move || {
+        Self::with_cause(format!("tcp {address}"), interval, move || {
             let address = Arc::clone(&address);
-            async move { tokio::net::TcpStream::connect(&*address).await.map(drop) }
+            async move {
+                match tokio::net::TcpStream::connect(&*address).await {
+                    Ok(_stream) => Finding::of_output(CheckStatus::Passing, String::new()),
+                    Err(error) => {
+                        Finding::critical(cause_of_connect_error(&error), error.to_string())
+                    }
+                }
+            }
         })
     }
 
@@ -184,10 +192,14 @@ impl InProcessCheck {
                 let Ok(runner) = Runner::new(*definition, context, self.initial_status) else {
                     return;
                 };
-                let sink = |result: CheckResult| {
-                    report(Finding::of_output(result.status, result.output.to_string()));
+                let sink = |result: CheckResult, cause| {
+                    report(Finding::of_probe(
+                        result.status,
+                        result.output.to_string(),
+                        cause,
+                    ));
                 };
-                runner.run(sink, CancellationToken::new()).await;
+                runner.run_with_causes(sink, CancellationToken::new()).await;
             }
         }
     }

@@ -9,7 +9,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::check::STARTING;
 use callboard_proto::condition::{self, Cause, Condition};
 use callboard_proto::definition::Figures;
-use callboard_proto::legacy_text::DRAINING_OUTPUT;
+use callboard_proto::legacy_text::{DRAINING_OUTPUT, RUNTIME_STUCK};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -282,10 +282,7 @@ impl Health {
         let mut output = self.reported.output.clone();
         if let Some(since) = self.stuck {
             worst = CheckStatus::Critical;
-            output = format!(
-                "the application's runtime has been stuck for {:.1} s",
-                since.elapsed().as_secs_f64()
-            );
+            output = format!("{RUNTIME_STUCK}{:.1} s", since.elapsed().as_secs_f64());
         }
 
         for check in &self.checks {
@@ -327,7 +324,8 @@ impl Health {
         let causes: Vec<Cause> = of_checks
             .chain([(self.reported.status, self.reported.condition.cause)])
             .filter_map(|(status, cause)| (status != CheckStatus::Passing).then_some(cause))
-            .chain(self.stuck.map(|_since| Cause::Other))
+            // Requests that block all workers make an instance busy, not dead.
+            .chain(self.stuck.map(|_since| Cause::TimedOut))
             .collect();
 
         let has_open_port = self.checks.iter().any(|it| it.cause == Cause::OpenPort);

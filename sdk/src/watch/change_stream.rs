@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_proto::Index;
-use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::meta::ReadMeta;
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::json::null_as_empty;
 use serde::Deserialize;
 
-use super::rows::endpoint;
+use super::rows::watched_endpoint;
 use crate::endpoint::{Endpoint, HiddenBy};
 use crate::error::{Cause, Error};
 use crate::registry::{LineStream, encode};
@@ -30,11 +30,11 @@ pub(super) type Identity = (String, String);
 #[serde(rename_all = "PascalCase")]
 struct Line {
     index: Index,
-    all: Option<Vec<ServiceEntry>>,
+    all: Option<Vec<WatchedEntry>>,
     /// Comes with `all`, and holds until the next one.
     missing_permission: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
-    set: Vec<ServiceEntry>,
+    set: Vec<WatchedEntry>,
     #[serde(default, deserialize_with = "null_as_empty")]
     gone: Vec<Identity>,
     known_leader: Option<bool>,
@@ -141,7 +141,7 @@ impl StreamedChange {
         if let Some(all) = &line.all {
             self.is_full_list = true;
             self.removed.clear();
-            self.upserts = all.iter().map(endpoint).collect();
+            self.upserts = all.iter().map(watched_endpoint).collect();
         }
 
         for identity in &line.gone {
@@ -152,7 +152,7 @@ impl StreamedChange {
             }
         }
 
-        for row in line.set.iter().map(endpoint) {
+        for row in line.set.iter().map(watched_endpoint) {
             self.removed
                 .retain(|identity| !has_identity(&row, identity));
             // Of two rows of one instance the later one counts.

@@ -62,7 +62,7 @@ pub use watched_value::WatchedValue;
 pub use self::{
     blocking_query::{BlockingQuery, BlockingQuerySettings, QueryParameters, Reply, Step},
     mass_removal::{DialCounts, MassRemovalGuard, RemovalDecision},
-    rows::{endpoint, endpoints},
+    rows::{endpoint, endpoints, watched_endpoint},
 };
 #[doc(hidden)]
 pub use crate::deprecated::watch::*;

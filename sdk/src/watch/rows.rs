@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::SLOT_META;
-use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::api::health::{HealthCheck, ServiceEntry};
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
-use callboard_proto::condition::Cause;
+use callboard_proto::condition::{Cause, Condition};
 use callboard_proto::instance::STARTED_META;
-use callboard_proto::legacy_text::only_timed_out;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::load::PROBE_META;
@@ -22,30 +22,46 @@ const ZONE: &str = "zone";
 /// # Errors
 /// When the response does not have the documented form.
 pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
-    let entries: Vec<ServiceEntry> = parse_json(body)?;
-    Ok(entries.iter().map(endpoint).collect())
+    let entries: Vec<WatchedEntry> = parse_json(body)?;
+    Ok(entries.iter().map(watched_endpoint).collect())
 }
 
 /// Returns whether an instance is critical only because the registry has not heard from it or from
 /// its agent.
-pub(super) fn only_misses_heartbeats(entry: &ServiceEntry) -> bool {
-    let mut critical = entry
-        .checks
-        .iter()
-        .filter(|check| check.status == CheckStatus::Critical)
-        .peekable();
+pub(super) fn only_misses_heartbeats(entry: &WatchedEntry) -> bool {
+    let mut critical = critical_checks(entry).peekable();
     critical.peek().is_some()
         && critical.all(|check| {
-            check.id.as_str() == SERF_HEALTH || check.condition().cause == Cause::Expired
+            check.id.as_str() == SERF_HEALTH || entry.condition_of(check).cause == Cause::Expired
         })
+}
+
+fn critical_checks(entry: &ServiceEntry) -> impl Iterator<Item = &HealthCheck> {
+    let checks = entry.checks.iter();
+    checks.filter(|check| check.status == CheckStatus::Critical)
 }
 
 /// Converts one row of `GET /v1/health/service/:name` into an endpoint.
 #[must_use]
 pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
+    convert(entry, HealthCheck::condition)
+}
+
+/// As [`endpoint`], for a row that may state why its checks fail.
+#[must_use]
+pub fn watched_endpoint(entry: &WatchedEntry) -> Endpoint {
+    convert(entry, |check| entry.condition_of(check))
+}
+
+fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Condition) -> Endpoint {
     let service = &entry.service;
     let mut endpoint = with_status(addressed(entry), entry);
     endpoint = with_labels(endpoint, entry);
+
+    let timed_out = Condition::caused_by(Cause::TimedOut);
+    endpoint.is_busy = endpoint.health() == Health::Critical
+        && !endpoint.is_in_maintenance
+        && critical_checks(entry).all(|check| condition_of(check) == timed_out);
 
     // Callers report their failures to the leader, which adds this check if several agree.
     let mut checks = entry.checks.iter();
@@ -95,11 +111,6 @@ fn with_status(mut endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
             return endpoint.weighted(0, 0).with_health(Health::Critical);
         }
     };
-
-    let checks = entry.checks.iter();
-    let mut critical = checks.filter(|check| check.status == CheckStatus::Critical);
-    endpoint.is_busy =
-        health == Health::Critical && critical.all(|check| only_timed_out(&check.output));
 
     let weights = &entry.service.weights;
     endpoint

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::meta::{FILTERED_BY_ACLS, MISSING_PERMISSION, ReadMeta};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::{Index, ServiceName, spill};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -679,7 +679,7 @@ fn members_without_heartbeats(old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc
     let Some(body) = &update.body else {
         return Vec::new();
     };
-    let entries: Vec<ServiceEntry> = serde_json::from_slice(body).unwrap_or_default();
+    let entries: Vec<WatchedEntry> = serde_json::from_slice(body).unwrap_or_default();
 
     entries
         .iter()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard::check::{Context, probe};
+use callboard::check::{Context, probe_with_cause};
 use callboard::registration::Finding;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
@@ -128,8 +128,8 @@ impl ApplicationProbe {
             limits: Limits::default(),
         };
 
-        let report = probe(&definition, &self.context).await;
-        Finding::of_output(report.status, report.output)
+        let (report, cause) = probe_with_cause(&definition, &self.context).await;
+        Finding::of_probe(report.status, report.output, cause)
     }
 }
 

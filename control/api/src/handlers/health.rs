@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
-use callboard_node::catalog::{instance_checks, service_entry};
+use callboard_node::catalog::{instance_checks, service_entry, watched_entry};
 use callboard_node::problems::CheckCondition;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::filter::Filter;
 use callboard_proto::{Check, CheckStatus, Index, Instance, Node, NodeName, ServiceName};
 use callboard_registry::{CheckRow, InstanceRow, Registry, Topic};
@@ -72,8 +73,8 @@ pub(crate) const ROUTES: &[Route] = &[
 struct ServiceHealth {
     selection: Arc<ServiceSelection>,
     passing: bool,
-    /// Whether the response includes the instances' ordinals.
-    slots: bool,
+    /// Whether the rows have what only Callboard's own clients read.
+    is_watched: bool,
     filter: Arc<Filter<ServiceEntry>>,
 }
 
@@ -107,7 +108,7 @@ impl ServiceHealth {
     }
 
     fn slot(&self, registry: &Registry, node: &Node, instance: &Instance) -> Option<u32> {
-        if self.slots {
+        if self.is_watched && !self.selection.connect {
             registry.slot(&node.name, instance)
         } else {
             None
@@ -121,16 +122,22 @@ impl ServiceHealth {
         node: &Arc<Node>,
         instance: &Arc<InstanceRow>,
         merge: impl FnOnce(&mut ServiceEntry),
-    ) -> Option<ServiceEntry> {
+    ) -> Option<WatchedEntry> {
         let mut entry = service_entry(registry, node, instance, &self.selection.datacenter);
         merge(&mut entry);
         entry.service.slot = self.slot(registry, node, instance);
+        let entry = if self.is_watched {
+            watched_entry(registry, node, instance, entry)
+        } else {
+            entry.into()
+        };
+
         let excluded = self.passing
             && entry
                 .checks
                 .iter()
                 .any(|check| check.status != CheckStatus::Passing);
-        (!excluded && self.filter.matches(&entry)).then_some(entry)
+        (!excluded && self.filter.matches(&entry.entry)).then_some(entry)
     }
 
     /// Passes the rows of the response to `see`, for a change stream to compare: all of them, or
@@ -189,7 +196,7 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
     let health = Arc::new(ServiceHealth {
         selection: selection.clone(),
         passing: passing(&call.params)?,
-        slots: !connect && call.params.has(SLOTS_PARAM),
+        is_watched: call.params.has(SLOTS_PARAM),
         filter: filter(&selection.options)?,
     });
 
@@ -204,7 +211,7 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
                     merger.merge(&instance.kind, &mut entry.service.proxy);
                 })
             });
-        let mut entries: Vec<ServiceEntry> = shown.collect();
+        let mut entries: Vec<WatchedEntry> = shown.collect();
         sort_near(registry, &health.selection.options, &mut entries, |entry| {
             &entry.node.node
         });

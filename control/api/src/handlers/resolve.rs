@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard::route::{CallView, Rules, compile};
 use callboard_cluster::acl::Access;
 use callboard_node::catalog::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
-use callboard_node::catalog::service_entry;
+use callboard_node::catalog::{service_entry, watched_entry};
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::text::clip;
 use callboard_proto::{ServiceName, spill};
@@ -199,7 +199,7 @@ fn readable_instances(
     registry: &Registry,
     access: &Access,
     service: &ServiceName,
-) -> Vec<ServiceEntry> {
+) -> Vec<WatchedEntry> {
     let excluded: Vec<&str> = call.params.all("without").collect();
     let rows = registry.service(service).filter(|(node, instance)| {
         can_read_instance(access, node, instance) && !excluded.contains(&instance.id.as_str())
@@ -208,7 +208,7 @@ fn readable_instances(
     rows.map(|(node, instance)| {
         let mut row = service_entry(registry, node, instance, call.api.datacenter());
         row.service.slot = registry.slot(&node.name, instance);
-        row
+        watched_entry(registry, node, instance, row)
     })
     .collect()
 }

@@ -236,7 +236,7 @@ pub(crate) const PASSING: &[Parameter] = &[
     ),
     parameter(
         "slots",
-        "Callboard: include each instance's stable ordinal within its service",
+        "Callboard: include each instance's stable ordinal within its service, and why its checks fail",
         Value::Flag,
     ),
 ];

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard::route::{Rules, compile};
 use callboard_node::catalog::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
-use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::meta::{
     FILTERED_BY_ACLS, KNOWN_LEADER, MISSING_PERMISSION, READ_INSTANCES,
 };
+use callboard_proto::api::query::SLOTS_PARAM;
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::spill;
 use serde_json::Value;
@@ -58,7 +59,9 @@ pub(super) struct Hidden {
 /// # Errors
 /// If the node cannot be reached.
 pub(crate) async fn missing_permission(api: &Api, service: &str) -> Result<String, Failure> {
-    let target = Target::of("/v1/health/service/", service).flag("stale", true);
+    let target = Target::of("/v1/health/service/", service)
+        .flag("stale", true)
+        .flag(SLOTS_PARAM, true);
     let response = api.fetch(target).await?;
     let named = response.as_ref().ok().and_then(|response| {
         let permission = response.headers().get(MISSING_PERMISSION)?;
@@ -162,14 +165,18 @@ async fn add_local(
     hidden: &mut Hidden,
 ) -> Result<(), Failure> {
     let failure = |kind, reason| Failure::new(kind, format!("reading {name:?}: {reason}"));
-    let target = Target::of("/v1/health/service/", name);
-    let (mut entries, is_filtered) = match api.look::<Vec<ServiceEntry>>(target).await? {
+    let target = Target::of("/v1/health/service/", name).flag(SLOTS_PARAM, true);
+    let (mut entries, is_filtered) = match api.look::<Vec<WatchedEntry>>(target).await? {
         ReadResult::Seen { value, is_filtered } => (value, is_filtered),
         ReadResult::Denied(reason) => return Err(failure(Kind::Denied, reason)),
         ReadResult::Failed(reason) => return Err(failure(Kind::Failed, reason)),
     };
 
-    fill_outputs(api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
+    fill_outputs(
+        api,
+        entries.iter_mut().flat_map(|entry| &mut entry.entry.checks),
+    )
+    .await?;
     if is_filtered {
         hidden.instances = Some((name.to_owned(), missing_permission(api, name).await?));
     }

@@ -10,9 +10,10 @@ use callboard::call::ResolvedRules;
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
 use callboard::route::{Algorithm, CallView, Chosen, Rules, Target};
-use callboard::watch::endpoint;
+use callboard::watch::watched_endpoint;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, Route};
 use schemars::JsonSchema;
@@ -34,7 +35,7 @@ pub struct Facts {
     /// The conditions of the service's routes, see [`routes`].
     pub routes: Vec<String>,
     /// The instances of the service and of all services to which the rules lead.
-    pub instances: BTreeMap<String, Vec<ServiceEntry>>,
+    pub instances: BTreeMap<String, Vec<WatchedEntry>>,
     /// The services among them whose datacenter does not respond, or does not accept the token.
     pub cut_off: Vec<String>,
 }
@@ -156,7 +157,7 @@ pub fn explain(
     // differ from what a client does.
     let catalog = Catalog::default();
     for (name, entries) in &instances {
-        catalog.set(name, entries.iter().map(endpoint));
+        catalog.set(name, entries.iter().map(watched_endpoint));
     }
     let mut settings = BalancerSettings::default();
     settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
@@ -218,7 +219,7 @@ fn route_step(routes: &[String], chosen: usize, service: &str) -> Option<String>
 /// Returns each instance with its share of the calls, or the reason why it has none. The largest
 /// shares come first.
 fn instance_rows(
-    instances: &BTreeMap<String, Vec<ServiceEntry>>,
+    instances: &BTreeMap<String, Vec<WatchedEntry>>,
     trace: &Trace<'_>,
     settings: &BalancerSettings,
 ) -> Vec<Instance> {
@@ -239,7 +240,7 @@ fn instance_rows(
             .collect();
 
         for entry in entries {
-            let found = endpoint(entry);
+            let found = watched_endpoint(entry);
             let share = share(shares, name, &found);
             let reason = if share > 0.0 && found.is_busy() {
                 "none is healthy, and its check has only timed out".to_owned()

@@ -11,4 +11,4 @@ pub mod header_value;
 mod service_entry;
 pub mod visible;
 
-pub use service_entry::{instance_checks, service_entry};
+pub use service_entry::{instance_checks, service_entry, watched_entry};

@@ -1,7 +1,6 @@
 //! The result of a check as the registry stores it. Pure.
 
-use callboard_proto::condition::Condition;
-use callboard_proto::legacy_text::condition_of;
+use callboard_proto::condition::{Cause, Condition};
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, CheckStatus, NodeName};
 use callboard_registry::Command;
@@ -15,13 +14,12 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// The result of a probe or a script. It has only a text.
-    pub(super) fn of_probe(status: CheckStatus, output: Text) -> Finding {
-        let condition = condition_of(&output);
+    /// The result of a probe, a script or an alias.
+    pub(super) fn of_probe(status: CheckStatus, output: Text, cause: Cause) -> Finding {
         Finding {
             status,
             output,
-            condition,
+            condition: Condition::caused_by(cause),
         }
     }
 

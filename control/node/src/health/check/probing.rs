@@ -1,12 +1,14 @@
 //! The task that probes one check, and passes its results to the watcher.
 
 use callboard::check::{CheckResult, Context, Runner};
+use callboard_proto::condition::Cause;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckDefinition, CheckStatus};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::finding::Finding;
 use super::key::Key;
 
 /// The maximum number of results that wait to be written. A result beyond this is dropped; the next
@@ -21,9 +23,10 @@ pub(super) struct ProbeTask {
     pub(super) context: Context,
     pub(super) status: CheckStatus,
     pub(super) output: Text,
+    pub(super) cause: Cause,
     /// The port of the check's instance.
     pub(super) port: Option<u16>,
-    pub(super) results: mpsc::Sender<(Key, CheckResult)>,
+    pub(super) results: mpsc::Sender<(Key, Finding)>,
     pub(super) end: CancellationToken,
 }
 
@@ -31,7 +34,7 @@ impl ProbeTask {
     /// Probes until `end` is cancelled.
     pub(super) async fn run(self) {
         let mut runner = match Runner::new(self.definition, self.context, self.status) {
-            Ok(runner) => runner.with_output(self.output),
+            Ok(runner) => runner.with_output(self.output).with_cause(self.cause),
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
                 return warn!(error, "could not start a check");
@@ -41,13 +44,14 @@ impl ProbeTask {
             runner = runner.with_port(port);
         }
 
-        let sink = |result| pass_on(&self.results, &self.key, result);
-        runner.run(sink, self.end).await;
+        let sink = |result, cause| pass_on(&self.results, &self.key, result, cause);
+        runner.run_with_causes(sink, self.end).await;
     }
 }
 
-fn pass_on(results: &mpsc::Sender<(Key, CheckResult)>, key: &Key, result: CheckResult) {
-    if results.try_send((key.clone(), result)).is_err() {
+fn pass_on(results: &mpsc::Sender<(Key, Finding)>, key: &Key, result: CheckResult, cause: Cause) {
+    let finding = Finding::of_probe(result.status, result.output, cause);
+    if results.try_send((key.clone(), finding)).is_err() {
         warn!(
             node = %key.0,
             check = %key.1,

@@ -9,13 +9,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use callboard::check::Context;
 use callboard::check::schedule::Reap;
-use callboard::check::{CheckResult, Context};
 use callboard_cluster::ttl_timers::sleep_until;
 use callboard_cluster::{Cluster, Error, LeaderTerm};
 use callboard_consensus::{Peer, Status};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::condition::Cause;
 use callboard_proto::definition::Probe;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use callboard_registry::{CheckChange, Refusal, Registry, Topic};
@@ -176,7 +177,7 @@ struct Watcher {
     /// The alias checks.
     aliases: HashSet<Key>,
     context: Context,
-    results: mpsc::Sender<(Key, CheckResult)>,
+    results: mpsc::Sender<(Key, Finding)>,
 }
 
 impl Watcher {
@@ -312,7 +313,8 @@ impl Watcher {
             return;
         }
 
-        let command = Finding::of_probe(check.status, output.into()).update(key_of(check));
+        let command =
+            Finding::of_probe(check.status, output.into(), Cause::Other).update(key_of(check));
         let write = async move { report(cluster.propose(command).await.map(|_| ())) };
         let tasks = self.checks.shared.cluster.tasks();
         tasks.job("refusal of a script", write);
@@ -335,6 +337,7 @@ impl Watcher {
         let cluster = &self.checks.shared.cluster;
         let registry = cluster.registry();
         let instance = registry.instance(&check.node, check.instance.as_str());
+        let row = registry.check(&check.node, check.id.as_str());
         let end = stop.child_token();
         let probing = ProbeTask {
             key: key.clone(),
@@ -342,6 +345,9 @@ impl Watcher {
             context,
             status: check.status,
             output: check.output.clone(),
+            cause: row
+                .map(|row| row.details.condition.cause)
+                .unwrap_or_default(),
             port: instance
                 .map(|instance| instance.port)
                 .filter(|port| *port > 0),
@@ -446,7 +452,7 @@ impl Watcher {
 
         let cluster = &self.checks.shared.cluster;
         for (key, status, output) in followed {
-            let finding = Finding::of_probe(status, output.into());
+            let finding = Finding::of_probe(status, output.into(), Cause::Other);
             let written = cluster.propose(finding.update(key)).await;
             report(written.map(|_| ()));
         }
@@ -466,16 +472,16 @@ fn report(result: Result<(), Error>) {
 }
 
 /// Writes the results of probes; results that arrive together share one proposal.
-async fn write_results(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResult)>) {
+async fn write_results(checks: Checks, mut found: mpsc::Receiver<(Key, Finding)>) {
     let mut results = Vec::new();
     while found.recv_many(&mut results, VERDICTS_MAX).await > 0 {
         let registry = checks.shared.cluster.registry();
-        let writes = results.drain(..).filter_map(|(key, result)| {
+        let writes = results.drain(..).filter_map(|(key, finding)| {
             let known = registry.check(&key.0, key.1.as_str())?;
-            if known.status != result.status {
+            if known.status != finding.status {
                 let service = &known.service;
                 let before = known.status;
-                let now = result.status;
+                let now = finding.status;
                 info!(
                     node = %key.0,
                     check = %key.1,
@@ -485,7 +491,6 @@ async fn write_results(checks: Checks, mut found: mpsc::Receiver<(Key, CheckResu
                     "the status of a check changed"
                 );
             }
-            let finding = Finding::of_probe(result.status, result.output);
             Some(checks.record_result(key, Some(known), finding))
         });
 
