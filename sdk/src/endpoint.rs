@@ -21,7 +21,9 @@ mod probe_pool;
 mod probe_result;
 mod recent_calls;
 mod response_times;
+mod route_lengths;
 mod stats;
+mod streams;
 mod weight;
 
 use std::collections::BTreeMap;
@@ -39,8 +41,10 @@ pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
 pub(crate) use probe_pool::Offer;
 pub(crate) use recent_calls::LatestCalls;
+pub(crate) use route_lengths::{Expected, Length};
 pub(crate) use stats::CallLabel;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
+pub(crate) use streams::{LONG_CALL_US, Streams};
 pub(crate) use weight::Weight;
 
 // Only for our own programs.
@@ -113,6 +117,8 @@ pub struct Endpoint {
     pub(crate) is_in_maintenance: bool,
     /// Whether it is critical only because checks have timed out.
     pub(crate) is_busy: bool,
+    /// Whether it is critical because the registry gets no sign of life from it or from its node.
+    pub(crate) is_unresponsive: bool,
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -161,6 +167,7 @@ impl Endpoint {
             is_suspect: false,
             is_in_maintenance: false,
             is_busy: false,
+            is_unresponsive: false,
         }
     }
 

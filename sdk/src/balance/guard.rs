@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::endpoint::{
-    CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Failure, OpenConnection,
-    Outcome, PendingCall,
+    CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Expected, Failure,
+    LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall,
 };
 use crate::error::Rejection;
 use crate::snapshot::Member;
@@ -28,6 +28,12 @@ use crate::snapshot::Member;
 pub struct PickGuard {
     member: Arc<Member>,
     progress: Progress,
+    /// What the other calls of its route say about its length. An application's pick has no route.
+    expected: Option<Expected>,
+    /// Since when it is counted among the calls that may be streams.
+    stream_since_us: Option<u64>,
+    /// The time to its response, once that has begun.
+    response_after_us: Option<u32>,
     /// Shows a release that the call still waits.
     pending: Option<Arc<PendingCall>>,
     pub(crate) label: CallLabel,
@@ -68,6 +74,9 @@ impl PickGuard {
         Self {
             member,
             progress: Progress::Waiting { begun_us },
+            expected: None,
+            stream_since_us: None,
+            response_after_us: None,
             pending: None,
             label: CallLabel::default(),
             is_used: false,
@@ -83,6 +92,63 @@ impl PickGuard {
         self.is_used = true;
         self.label.record = record;
         self.pending = self.stats().pending(&record);
+    }
+
+    /// Notes how long the call is expected to be. Call it right after the pick.
+    #[inline]
+    pub(crate) fn expect(&mut self, expected: Option<Expected>) {
+        self.expected = expected;
+        let (Some(expected), Progress::Waiting { begun_us }) = (expected, self.progress) else {
+            return;
+        };
+        if expected.length == Length::Short {
+            return;
+        }
+
+        self.may_be_stream();
+        // A response may not be due for long, so the wait for it is no silence of the endpoint.
+        if expected.length != Length::Long || !self.stats().route_lengths().judges_wait(expected) {
+            self.stats().response_times().stop_waiting(begun_us);
+        }
+    }
+
+    /// Notes that the call becomes a stream if it stays open.
+    #[inline]
+    pub(crate) fn may_be_stream(&mut self) {
+        if let Some(address) = &mut self.address {
+            address.may_be_stream();
+        }
+        if self.stream_since_us.is_none() {
+            let now_us = self.stats().clock().micros();
+            self.stats().streams.begin(now_us);
+            self.stream_since_us = Some(now_us);
+        }
+    }
+
+    /// Reports whether a wait of this length is that of a long poll, and says nothing about the
+    /// speed of the endpoint.
+    #[inline]
+    fn is_long_poll(&self, waited_us: u32) -> bool {
+        let lengths = self.stats().route_lengths();
+        let is_excused = |expected| !lengths.judges_wait(expected);
+        waited_us >= LONG_CALL_US && self.expected.is_some_and(is_excused)
+    }
+
+    /// Stops counting the call as a stream, and learns the length of its route from it.
+    #[inline]
+    fn end_length(&self) {
+        let stats = self.stats();
+        if let Some(since_us) = self.stream_since_us {
+            stats.streams.end(since_us);
+        }
+
+        // A call without a response may have met a stuck endpoint.
+        if let (Some(expected), Some(took_us)) = (self.expected, self.response_after_us) {
+            let since_us = self.stream_since_us;
+            let open_us = since_us.map_or(0, |since| elapsed_us(since, stats.clock().micros()));
+            let was_long = took_us.max(open_us) >= LONG_CALL_US;
+            stats.route_lengths().learn(expected, was_long);
+        }
     }
 
     /// Tells a listener about the outcomes from now on.
@@ -141,7 +207,12 @@ impl PickGuard {
         let now_us = self.stats().clock().micros();
         let ago_us = u32::try_from(ago.as_micros()).unwrap_or(u32::MAX);
         let took_us = elapsed_us(begun_us, now_us).saturating_sub(ago_us);
-        self.stats().time_head(took_us, now_us);
+        if self.is_long_poll(took_us) {
+            self.stats().note_head();
+        } else {
+            self.stats().time_head(took_us, now_us);
+        }
+        self.response_after_us = Some(took_us);
         self.progress = Progress::Answered { took_us };
         self.pending = None;
     }
@@ -234,9 +305,14 @@ impl PickGuard {
 
         self.label.record.took_us = took_us;
         if is_response {
-            self.stats().time_success(took_us, now_us);
-        } else {
-            self.stats().time_failure(took_us, now_us);
+            self.response_after_us = Some(took_us);
+        }
+        match (is_response, self.is_long_poll(took_us)) {
+            (true, false) => self.stats().time_success(took_us, now_us),
+            (false, false) => self.stats().time_failure(took_us, now_us),
+            // The traffic summaries have every response.
+            (true, true) => self.stats().response_times().add_to_totals(took_us),
+            (false, true) => {}
         }
     }
 
@@ -258,7 +334,9 @@ impl PickGuard {
 
         // A caller that gives up early, or panics, is no evidence of a slow endpoint.
         let waited_us = elapsed_us(begun_us, self.stats().clock().micros());
-        let is_overdue = self.stats().is_overdue(waited_us) && !std::thread::panicking();
+        let is_long_poll = self.is_long_poll(waited_us);
+        let is_overdue =
+            self.stats().is_overdue(waited_us) && !is_long_poll && !std::thread::panicking();
         if !self.is_used && !is_overdue {
             self.end_without_call();
             return;
@@ -276,7 +354,9 @@ impl PickGuard {
             self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
-            self.stats().response_times().failed(waited_us);
+            if !is_long_poll {
+                self.stats().response_times().failed(waited_us);
+            }
         }
     }
 
@@ -306,6 +386,7 @@ impl Drop for PickGuard {
         if !matches!(self.progress, Progress::Recorded) {
             self.abandon();
         }
+        self.end_length();
     }
 }
 

@@ -1,7 +1,8 @@
 //! The input of a pick: the call's key, and the endpoints that it has tried.
 
+use super::endpoint_set::EndpointSet;
 use super::hash;
-use crate::endpoint::EndpointKey;
+use crate::endpoint::{EndpointKey, EndpointStats, Expected};
 
 /// Describes the call for which an endpoint is picked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -9,6 +10,7 @@ pub struct PickRequest<'a> {
     hash: Option<u64>,
     tried: &'a [EndpointKey],
     other_zone: bool,
+    ignores_streams: bool,
 }
 
 impl<'a> PickRequest<'a> {
@@ -20,6 +22,7 @@ impl<'a> PickRequest<'a> {
             hash: None,
             tried: &[],
             other_zone: false,
+            ignores_streams: false,
         }
     }
 
@@ -38,6 +41,7 @@ impl<'a> PickRequest<'a> {
             hash: Some(hash),
             tried: &[],
             other_zone: false,
+            ignores_streams: false,
         }
     }
 
@@ -63,6 +67,33 @@ impl<'a> PickRequest<'a> {
     #[must_use]
     pub const fn prefers_other_zone(&self) -> bool {
         self.other_zone
+    }
+
+    /// Makes this the pick for a call of an expected length. To a short call, streams are no load.
+    #[inline]
+    pub(crate) fn expecting(mut self, expected: Option<Expected>) -> Self {
+        self.ignores_streams = expected.is_some_and(|expected| !expected.is_long());
+        self
+    }
+
+    /// Returns the calls in flight at an endpoint that this call would compete with.
+    #[inline]
+    pub(super) fn load_at(&self, stats: &EndpointStats) -> u64 {
+        if self.ignores_streams {
+            stats.in_flight_without_streams()
+        } else {
+            stats.in_flight()
+        }
+    }
+
+    /// As [`Self::load_at`]. Reads only the table of loads wherever that is enough.
+    #[inline]
+    pub(super) fn load_in(&self, set: &EndpointSet, position: usize) -> Option<u64> {
+        let all = set.load(position)?.in_flight();
+        if all == 0 || !self.ignores_streams {
+            return Some(all);
+        }
+        Some(set.stats(position)?.in_flight_without_streams())
     }
 
     /// Returns the same request with another hash.

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::host_name::{HostName, Lookup};
 use crate::balance::{Balancer, PickGuard};
-use crate::endpoint::{EndpointKey, Outcome};
+use crate::endpoint::{EndpointKey, Expected, Outcome};
 use crate::net::{ConnectError, LOOKUP_TIMEOUT, Resolver};
 use crate::snapshot::Member;
 
@@ -32,7 +32,11 @@ const TIMEOUTS_MAX: u32 = 2;
 
 /// The addresses that the attempts of one call have gone to.
 #[derive(Default)]
-pub(super) struct TriedAddresses(Mutex<Vec<EndpointKey>>);
+pub(super) struct TriedAddresses {
+    tried: Mutex<Vec<EndpointKey>>,
+    /// How long the call is expected to be.
+    pub(super) expected: Option<Expected>,
+}
 
 impl TriedAddresses {
     /// Opens a connection to an address of `endpoint`, if possible to one that the call has not
@@ -82,8 +86,8 @@ impl TriedAddresses {
     }
 
     fn pick(&self, name: &HostName, unreachable: &[EndpointKey]) -> Option<PickGuard> {
-        let mut tried = self.0.lock();
-        let picked = name.pick(&tried, unreachable)?;
+        let mut tried = self.tried.lock();
+        let picked = name.pick(&tried, unreachable, self.expected)?;
         tried.push(picked.key());
         Some(picked)
     }

@@ -364,6 +364,7 @@ impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
         picked.begin_call(self.plan.record);
+        picked.expect(self.plan.expected);
         if self.plan.record.is_marked && picked.stats().report_mark().is_none() {
             let snapshot = self.target.balancer.snapshot();
             let service = || HeaderValue::from_str(snapshot.service()).ok();

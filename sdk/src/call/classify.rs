@@ -4,13 +4,15 @@
 //! gRPC responses have their status in the trailers, or in the headers when there is no body.
 
 use callboard_proto::api::traffic::CallRoute;
+use http::header::UPGRADE;
+use http::request::Parts;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 
-use crate::balance::PickGuard;
+use crate::balance::{PickGuard, hash};
 use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::{Reason, Rejection};
 use crate::load::Undelivered;
-use crate::net::is_grpc;
+use crate::net::{has_header, is_grpc};
 
 /// The header or trailer with the status of a gRPC call.
 const GRPC_STATUS: &str = "grpc-status";
@@ -161,6 +163,24 @@ pub(super) fn route_of(method: &Method, uri: &Uri, headers: &HeaderMap) -> CallR
     } else {
         CallRoute::new(method.as_str(), uri.path())
     }
+}
+
+/// Returns the hash by which calls of one length are recognized. A poll often differs from a plain
+/// read only by the name of a parameter, and a WebSocket by its header.
+#[inline]
+pub(super) fn route_hash(route: &CallRoute, head: &Parts) -> u64 {
+    let is_upgrade = has_header(&head.headers, &UPGRADE);
+    let mut hash = hash::key(route.as_bytes()) ^ u64::from(is_upgrade);
+
+    let parameters = head
+        .uri
+        .query()
+        .into_iter()
+        .flat_map(|query| query.split('&'));
+    for (name, _value) in parameters.filter_map(|parameter| parameter.split_once('=')) {
+        hash = hash.wrapping_add(hash::key(name.as_bytes()));
+    }
+    hash
 }
 
 /// Returns whether a response is one of gRPC whose status comes in the trailers.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::balance::{Balancer, PickGuard, PickRequest, Policy};
-use crate::endpoint::{CallRecord, Endpoint, EndpointKey};
+use crate::endpoint::{CallRecord, Endpoint, EndpointKey, Expected};
 use crate::snapshot::{Member, Snapshot};
 
 /// What is known about the host name of one endpoint.
@@ -64,6 +64,7 @@ impl HostName {
         &self,
         tried: &[EndpointKey],
         unreachable: &[EndpointKey],
+        expected: Option<Expected>,
     ) -> Option<PickGuard> {
         let snapshot = self.addresses.snapshot();
         let now_ms = snapshot.ejections().clock().coarse();
@@ -78,9 +79,10 @@ impl HostName {
         let worse = members().filter(|member| rank(member) > best);
         excluded.extend(worse.map(|member| member.stats().key()));
 
-        let request = PickRequest::any().without(&excluded);
+        let request = PickRequest::any().without(&excluded).expecting(expected);
         let mut picked = self.addresses.pick(&request).ok()?;
         picked.begin_call(CallRecord::default());
+        picked.expect(expected);
         Some(picked)
     }
 }

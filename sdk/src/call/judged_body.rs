@@ -7,7 +7,7 @@
 
 use std::task::Poll;
 
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use http_body::{Body, Frame};
 
 use super::classify::{Awaited, grpc_end};
@@ -39,8 +39,14 @@ pub(crate) struct JudgedBody {
 }
 
 impl JudgedBody {
-    pub(crate) fn new(picked: PickGuard, awaited: Awaited, body: &impl Body) -> Self {
+    pub(crate) fn new(mut picked: PickGuard, awaited: Awaited, body: &impl Body) -> Self {
         let has_length = body.size_hint().exact().is_some();
+        let is_upgrade =
+            picked.label.record.status == Some(StatusCode::SWITCHING_PROTOCOLS.as_u16());
+        if is_upgrade || !has_length {
+            picked.may_be_stream();
+        }
+
         let mut judged = Self {
             picked,
             awaited,

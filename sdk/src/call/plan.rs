@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use tokio::time::Instant;
 
 use super::addresses::TriedAddresses;
-use super::classify::route_of;
+use super::classify::{route_hash, route_of};
 use super::deadline::PropagatedContext;
 use super::destination::Destination;
 use super::resolved_rules::ResolvedRules;
@@ -21,7 +21,7 @@ use super::telemetry;
 use super::time_limits::TimeLimits;
 use super::trace_context::{inherited_trace_id, trace_id};
 use crate::balance::{Balancer, PickGuard, PickRequest, hash};
-use crate::endpoint::{CallRecord, ClientId, EndedCall, Failure};
+use crate::endpoint::{CallRecord, ClientId, EndedCall, Expected, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
@@ -88,6 +88,8 @@ pub(crate) struct CallPlan<'a> {
     /// What the traffic summaries learn about each attempt.
     pub(super) record: CallRecord,
     pub(super) pick_request: PickRequest<'a>,
+    /// How long the call is expected to be; none for a connection.
+    pub(super) expected: Option<Expected>,
     pub(crate) retry: &'a RetryPolicy,
     /// Whether the request may reach applications twice.
     pub(crate) repeatable: bool,
@@ -139,6 +141,7 @@ impl<'a> CallPlan<'a> {
                 ..CallRecord::default()
             },
             pick_request,
+            expected: None,
             retry: &settings.retry,
             repeatable: false,
             limits,
@@ -156,6 +159,7 @@ impl<'a> CallPlan<'a> {
         if let Subject::Request(head) = subject {
             // The route is that of the rewritten path, as the server sees it.
             plan.record.route = route_of(&head.method, &head.uri, &head.headers);
+            plan.expect_length_of(route_hash(&plan.record.route, head));
             let trace_id = trace_id(&head.headers).or_else(inherited_trace_id);
             plan.record.trace_id = trace_id.unwrap_or_default();
             plan.record.is_marked = destination.marks_requests();
@@ -171,6 +175,29 @@ impl<'a> CallPlan<'a> {
             plan.repeatable = !is_retry(&head.headers) && plan.retry.repeats(&head.method);
         }
         plan
+    }
+
+    /// Expects the call to be as long as the others whose route has this hash.
+    #[inline]
+    fn expect_length_of(&mut self, route_hash: u64) {
+        let snapshot = self.target.balancer.snapshot();
+        let service = snapshot.ejections();
+        let expected = service
+            .route_lengths
+            .expect(route_hash, || service.clock().exact());
+
+        self.expected = Some(expected);
+        self.addresses.expected = self.expected;
+        self.pick_request = self.pick_request.expecting(self.expected);
+    }
+
+    /// Treats all requests that show no head as those of one route.
+    #[cfg(feature = "tower")]
+    pub(crate) fn for_request(mut self) -> Self {
+        if self.expected.is_none() {
+            self.expect_length_of(0);
+        }
+        self
     }
 
     /// Lets the rules choose the target and change the request. What they say about hashing,

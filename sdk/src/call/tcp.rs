@@ -194,6 +194,7 @@ impl Connector {
             .await?;
 
         attempt.picked.address = address;
+        attempt.picked.may_be_stream();
         plan.succeeded();
         Ok((opened, attempt.picked))
     }

@@ -17,6 +17,7 @@ use super::failure::Class;
 use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
 use super::recent_calls::{LatestCalls, OutlierCandidate, PeerComparison, RecentCalls};
+use super::route_lengths::RouteLengths;
 use super::weight::Weight;
 
 /// How long a service counts as overloaded after calls timed out everywhere.
@@ -141,6 +142,7 @@ pub struct EjectionState {
     /// Each call that is repeating a delivered request holds a clone.
     pub(crate) repeats: Arc<()>,
     pub(crate) calls: Arc<CallLog>,
+    pub(crate) route_lengths: RouteLengths,
     /// The name of the service as the mark of reported requests, from the first of them on.
     pub(crate) mark: OnceLock<Option<HeaderValue>>,
     pub(super) ejections: AtomicU64,
@@ -257,6 +259,11 @@ impl EjectionState {
         let peers = self.eligible.load(Relaxed).saturating_sub(1);
         let bad_min = self.rule.failures_max.div_ceil(2);
         self.recent.compare(candidate, peers, bad_min)
+    }
+
+    /// Reports whether the registry lists any endpoint as healthy.
+    pub(super) fn has_eligible(&self) -> bool {
+        self.eligible.load(Relaxed) > 0
     }
 
     /// Sets the number of eligible endpoints.

@@ -55,7 +55,12 @@ impl ResponseTimes {
         let took_us = took_us.max(1);
         self.end_silence();
         self.add_sample(took_us);
+        self.add_to_totals(took_us);
+    }
 
+    /// Records a successful response only for [`Self::typical_since`].
+    #[inline]
+    pub(crate) fn add_to_totals(&self, took_us: u32) {
         let logarithm = ((took_us as f32).log2() * STEPS_PER_DOUBLING + 0.5) as u64;
         self.totals.fetch_add(ONE_RESPONSE | logarithm, Relaxed);
     }

@@ -19,6 +19,8 @@ use super::failure::{Class, Failure};
 use super::history::History;
 use super::load_table::{Cell, LoadTable};
 use super::response_times::ResponseTimes;
+use super::route_lengths::RouteLengths;
+use super::streams::Streams;
 use super::weight::Weight;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
 
@@ -90,6 +92,9 @@ pub struct EndpointStats {
     outlier: OutlierState,
     history: Mutex<History>,
     response_times: ResponseTimes,
+    pub(crate) streams: Streams,
+    /// Whether the registry last said that it gets no sign of life. That outlasts a removal.
+    is_unresponsive: AtomicBool,
     /// The addresses of its host name. Their type is that of `call::host_name`, a later layer,
     /// because they are endpoints with a balancer themselves.
     pub(crate) host_name: AssertUnwindSafe<OnceLock<Arc<dyn Any + Send + Sync>>>,
@@ -142,6 +147,8 @@ impl EndpointStats {
             outlier: OutlierState::default(),
             history: Mutex::default(),
             response_times: ResponseTimes::default(),
+            streams: Streams::default(),
+            is_unresponsive: AtomicBool::new(false),
             host_name: AssertUnwindSafe::default(),
         }
     }
@@ -183,6 +190,29 @@ impl EndpointStats {
     #[must_use]
     pub fn in_flight(&self) -> u64 {
         self.load().in_flight()
+    }
+
+    /// Returns the calls in flight that are no streams.
+    #[inline]
+    pub(crate) fn in_flight_without_streams(&self) -> u64 {
+        let streams = self.streams.count(|| self.clock().micros());
+        self.in_flight().saturating_sub(streams.into())
+    }
+
+    /// Returns how long the calls of the service's routes are.
+    #[inline]
+    pub(crate) fn route_lengths(&self) -> &RouteLengths {
+        &self.shared().route_lengths
+    }
+
+    /// Follows what the registry says about the endpoint's signs of life.
+    pub(crate) fn set_unresponsive(&self, is_unresponsive: bool) {
+        self.is_unresponsive.store(is_unresponsive, Relaxed);
+    }
+
+    /// Reports whether the registry gets no sign of life from the endpoint, and lists a healthy one.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_unresponsive.load(Relaxed) && self.shared().has_eligible()
     }
 
     /// Returns the number of calls since the endpoint is known.
@@ -241,10 +271,15 @@ impl EndpointStats {
         self.shared().recent().latency_us() != 0
     }
 
-    /// Records that a response of unknown outcome began after `took_us`.
-    pub(crate) fn time_head(&self, took_us: u32, now_us: u64) {
+    /// Records that a response of unknown outcome began.
+    pub(crate) fn note_head(&self) {
         self.response_times.end_silence();
         self.note_reachable();
+    }
+
+    /// Records that a response of unknown outcome began after `took_us`.
+    pub(crate) fn time_head(&self, took_us: u32, now_us: u64) {
+        self.note_head();
 
         // The call may still fail, and a failure must not make the endpoint look faster.
         if took_us as f32 > self.latency().average() {

@@ -85,7 +85,8 @@ where
         // The guard counts the request as in flight, and records its duration when it is dropped.
         let mut load_guard = match bound {
             None => reporter.begin(),
-            Some(bound) => match reporter.begin_within(bound) {
+            // The caller has derived it from reports, which leave streams out.
+            Some(bound) => match reporter.begin_within(bound.saturating_add(reporter.streams())) {
                 Some(load_guard) => load_guard,
                 None => return Box::pin(async move { Ok(refusal(reporter.load(), bound)) }),
             },

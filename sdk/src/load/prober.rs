@@ -21,7 +21,7 @@ use tracing::debug;
 use super::packet::{PACKET_LEN, Packet};
 use super::schedule::{ProbeBudget, Schedule};
 use crate::balance::{Balancer, Policy, ProbeTargets};
-use crate::endpoint::{Load, ProbePool};
+use crate::endpoint::{LONG_CALL_US, Load, ProbePool};
 use crate::snapshot::Member;
 
 /// Maximum number of pending probes. The lowest bits of a nonce are the index of the probe's slot.
@@ -273,10 +273,15 @@ impl Prober {
         // process has measured takes the place of its reply.
         if *unanswered >= UNANSWERED_MAX {
             let stats = probe.member.stats();
-            let in_flight = u32::try_from(stats.in_flight()).unwrap_or(u32::MAX);
+            let latency = stats.latency().average() as u32;
+            let in_flight = if latency < LONG_CALL_US {
+                stats.in_flight_without_streams()
+            } else {
+                stats.in_flight()
+            };
             let load = Load {
-                in_flight,
-                latency: stats.latency().average() as u32,
+                in_flight: u32::try_from(in_flight).unwrap_or(u32::MAX),
+                latency,
             };
             self.replies
                 .stand_in(probe.position, stats, load, stats.clock().exact());

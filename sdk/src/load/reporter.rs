@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::bound::admits;
 use super::samples::Samples;
-use crate::endpoint::{Clock, Load};
+use crate::endpoint::{Clock, Load, Streams};
 
 /// Measures the load of one instance; clones measure together.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,7 @@ pub struct LoadReporter {
 struct Shared {
     clock: Clock,
     in_flight: AtomicU32,
+    streams: Streams,
     samples: Samples,
 }
 
@@ -76,25 +77,47 @@ impl LoadReporter {
 
     fn serving(&self, before: u32) -> Serving {
         let shared = Arc::clone(&self.shared);
+        // The server does not know what its caller expects, so any request may be a stream.
+        let started_us = shared.clock.micros();
+        shared.streams.begin(started_us);
+
         Serving {
             load: before.saturating_add(1),
-            started_us: shared.clock.micros(),
+            started_us,
             shared,
             is_sampled: true,
         }
     }
 
-    /// Returns the current load: the requests in flight, and the duration of recent requests that
+    /// Returns how many of the requests in flight are streams, which [`Self::load`] leaves out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn streams(&self) -> u32 {
+        self.streams_at(self.shared.clock.micros())
+    }
+
+    fn streams_at(&self, now_us: u64) -> u32 {
+        match self.shared.streams.count(|| now_us) {
+            0 => 0,
+            long if self.shared.samples.are_usual_work(long, now_us / 1000) => 0,
+            long => long,
+        }
+    }
+
+    /// Returns the current load: the requests in flight without streams, and the duration of recent requests that
     /// arrived at a similar load; 0 µs while nothing is known.
     #[must_use]
     pub fn load(&self) -> Load {
         let in_flight = self.shared.in_flight.load(Relaxed);
-        let now_ms = self.shared.clock.micros() / 1000;
+        let now_us = self.shared.clock.micros();
 
         // The estimate is for the next request, which would be in flight too.
         let next_load = in_flight.saturating_add(1);
-        let latency = self.shared.samples.estimate(next_load, now_ms);
-        Load { in_flight, latency }
+        let latency = self.shared.samples.estimate(next_load, now_us / 1000);
+        Load {
+            in_flight: in_flight.saturating_sub(self.streams_at(now_us)),
+            latency,
+        }
     }
 }
 
@@ -108,6 +131,7 @@ impl Serving {
 impl Drop for Serving {
     fn drop(&mut self) {
         self.shared.in_flight.fetch_sub(1, Relaxed);
+        self.shared.streams.end(self.started_us);
         if self.is_sampled {
             let now_us = self.shared.clock.micros();
             let took_us = u32::try_from(now_us.saturating_sub(self.started_us)).unwrap_or(u32::MAX);
@@ -144,6 +168,33 @@ mod tests {
         assert!(reporter.begin_within(8).is_some());
         drop(held);
         assert!(reporter.begin_within(7).is_some());
+    }
+
+    #[test]
+    fn streams_are_no_load_but_the_slow_requests_of_a_slow_server_are() {
+        // The duration of the usual request, and the load of ten that are open for two seconds.
+        for (usual_ms, expected) in [(5, 0), (300, 0), (4000, 10)] {
+            let clock = Clock::manual();
+            let reporter = LoadReporter::with_clock(clock.clone());
+            let earlier: Vec<Serving> = (0..10).map(|_| reporter.begin()).collect();
+            clock.advance(Duration::from_millis(usual_ms));
+            drop(earlier);
+
+            let _open: Vec<Serving> = (0..10).map(|_| reporter.begin()).collect();
+            assert_eq!(reporter.load().in_flight, 10);
+            clock.advance(Duration::from_secs(2));
+            assert_eq!(reporter.load().in_flight, expected, "{usual_ms} ms");
+        }
+    }
+
+    #[test]
+    fn the_end_of_one_stream_does_not_make_the_others_load() {
+        let clock = Clock::manual();
+        let reporter = LoadReporter::with_clock(clock.clone());
+        let mut open: Vec<Serving> = (0..10).map(|_| reporter.begin()).collect();
+        clock.advance(Duration::from_secs(600));
+        open.pop();
+        assert_eq!(reporter.load().in_flight, 0);
     }
 
     #[test]

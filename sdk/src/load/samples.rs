@@ -10,11 +10,16 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
+use crate::endpoint::LONG_CALL_US;
+
 /// Number of samples that are kept, and that an estimate uses.
 const KEPT: usize = 24;
 const NEAREST: usize = 16;
 /// Maximum age of a sample in units of 64 ms: half a minute.
 const AGE_MAX: u64 = 469;
+
+/// A request below this duration is clearly of another kind than a long one.
+const QUICK_US: u32 = LONG_CALL_US / 10;
 
 const LOAD_BITS: u32 = 14;
 const LOAD_MAX: u32 = (1 << LOAD_BITS) - 1;
@@ -82,6 +87,23 @@ impl Samples {
         let time_bits = ((now_ms >> TIME_UNIT) & TIME_MASK) << LOAD_BITS;
         let load_bits = u64::from(load.min(LOAD_MAX));
         self.samples[slot].store(duration_bits | time_bits | load_bits, Relaxed);
+    }
+
+    /// Reports whether `open` long requests are the server's usual work, and no streams: hardly any
+    /// recent request was quick, and long ones end at a rate that fits their number.
+    pub(crate) fn are_usual_work(&self, open: u32, now_ms: u64) -> bool {
+        let mut all = 0;
+        let mut quick = 0;
+        let mut long = 0;
+        let slots = self.samples.iter();
+        for sample in slots.filter_map(|slot| Sample::recent(slot.load(Relaxed), now_ms)) {
+            all += 1;
+            quick += u32::from(sample.micros < QUICK_US);
+            long += u32::from(sample.micros >= LONG_CALL_US);
+        }
+
+        // Both limits are a quarter.
+        quick * 4 < all && long * 4 >= open.min(KEPT as u32)
     }
 
     /// Estimates the latency that this server reports to its callers, in microseconds: how long a

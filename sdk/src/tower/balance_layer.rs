@@ -339,6 +339,7 @@ where
                     subject,
                     PickRequest::any(),
                 )
+                .for_request()
             });
 
             this.send_with_retries(&plan, request).await

@@ -62,6 +62,14 @@ fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Conditio
     endpoint.is_busy = endpoint.health() == Health::Critical
         && !endpoint.is_in_maintenance
         && critical_checks(entry).all(|check| condition_of(check) == timed_out);
+    endpoint.is_unresponsive = critical_checks(entry).any(|check| {
+        let cause = condition_of(check).cause;
+        check.id.as_str() == SERF_HEALTH
+            || matches!(
+                cause,
+                Cause::Expired | Cause::ProcessEnded | Cause::TimedOut
+            )
+    });
 
     // Callers report their failures to the leader, which adds this check if several agree.
     let mut checks = entry.checks.iter();

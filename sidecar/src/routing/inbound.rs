@@ -233,7 +233,9 @@ impl Inbound {
             .headers()
             .get(BOUND_HEADER)
             .and_then(load::read_bound);
-        let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
+        // The caller has derived it from reports, which leave streams out.
+        let with_streams = bound.map(|bound| bound.saturating_add(self.reporter.streams()));
+        let max = with_streams.unwrap_or(u32::MAX).min(self.requests_max);
         let Some(load_guard) = self.reporter.begin_within(max) else {
             return self.refuse_overloaded(bound, max, ReplyFormat::of(request.headers()));
         };

@@ -131,8 +131,11 @@ impl CallRoute {
         route
     }
 
+    /// Returns its text.
+    #[doc(hidden)]
     #[inline]
-    fn as_bytes(&self) -> &[u8] {
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..self.len.into()]
     }
 

@@ -100,7 +100,14 @@ impl Picker for AdaptiveRotation {
             let peers = &mut sample[..len];
             peers.sort_unstable();
 
-            better = better_peer(set, position, peers, now_us, hash::fraction(random));
+            better = better_peer(
+                set,
+                request,
+                position,
+                peers,
+                now_us,
+                hash::fraction(random),
+            );
             if better.is_none() {
                 return Some(position);
             }
@@ -122,6 +129,7 @@ impl Picker for AdaptiveRotation {
 /// number from 0 to 1.
 fn better_peer(
     set: &EndpointSet,
+    request: &PickRequest<'_>,
     position: usize,
     peers: &[Peer],
     now_us: u64,
@@ -145,11 +153,11 @@ fn better_peer(
         };
         let load = InFlight {
             position,
-            calls: stats.in_flight(),
+            calls: request.load_at(stats),
         };
         let peer_load = InFlight {
             position: peer.position,
-            calls: peer_stats.in_flight(),
+            calls: request.load_at(peer_stats),
         };
         if is_busier(set, load, peer_load, BUSIER_MIN) && may_relieve(peer_stats, stats, now_us) {
             return Some(peer.position);

@@ -9,7 +9,6 @@ use super::super::hash;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::two_choices::TwoChoices;
-use crate::endpoint::EndpointLoad;
 
 /// The load of a position without an endpoint: the most calls in flight that can be counted. It
 /// does not overflow when it is multiplied by a weight.
@@ -34,9 +33,15 @@ impl LeastRequest {
     /// Returns which of two endpoints has fewer calls in flight for its weight; the first one on a
     /// tie.
     #[inline]
-    fn less_loaded(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
-        let mut first_load = load(set, first);
-        let mut second_load = load(set, second);
+    fn less_loaded(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        first: usize,
+        second: usize,
+    ) -> usize {
+        let mut first_load = request.load_in(set, first).unwrap_or(LOAD_MAX);
+        let mut second_load = request.load_in(set, second).unwrap_or(LOAD_MAX);
         if let Some((first_factor, second_factor)) = self.choices.factors(set, first, second) {
             first_load *= u64::from(first_factor);
             second_load *= u64::from(second_factor);
@@ -60,15 +65,9 @@ impl LeastRequest {
         let others = set.around(hash::below(context.random() as u32, set.len()));
         let allowed = others.filter(|position| context.allows(set, request, *position));
         Some(allowed.fold(drawn, |best, position| {
-            self.less_loaded(set, best, position)
+            self.less_loaded(set, request, best, position)
         }))
     }
-}
-
-/// Returns the calls in flight at `position`.
-#[inline]
-fn load(set: &EndpointSet, position: usize) -> u64 {
-    set.load(position).map_or(LOAD_MAX, EndpointLoad::in_flight)
 }
 
 impl Picker for LeastRequest {
@@ -83,7 +82,7 @@ impl Picker for LeastRequest {
             return self.scan(set, request, context);
         }
         self.choices.pick(set, request, context, |first, second| {
-            self.less_loaded(set, first, second)
+            self.less_loaded(set, request, first, second)
         })
     }
 }

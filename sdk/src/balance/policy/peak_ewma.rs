@@ -41,10 +41,16 @@ impl PeakEwma {
 
     /// Returns which of two is expected to finish a call sooner; the first one on a tie.
     #[inline]
-    fn faster(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
+    fn faster(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        first: usize,
+        second: usize,
+    ) -> usize {
         let now_ms = set.snapshot().ejections().clock().coarse();
-        let mut one = Candidate::new(set, first, now_ms);
-        let mut other = Candidate::new(set, second, now_ms);
+        let mut one = Candidate::new(set, request, first, now_ms);
+        let mut other = Candidate::new(set, request, second, now_ms);
 
         // Each candidate counts this call, so two idle ones add up to 2. The first was drawn by
         // weight, and a small difference in latency must not override the weights.
@@ -67,8 +73,8 @@ impl PeakEwma {
 
 impl Candidate {
     #[inline]
-    fn new(set: &EndpointSet, position: usize, now_ms: u64) -> Self {
-        let Some(load) = set.load(position) else {
+    fn new(set: &EndpointSet, request: &PickRequest<'_>, position: usize, now_ms: u64) -> Self {
+        let Some((load, in_flight)) = set.load(position).zip(request.load_in(set, position)) else {
             return Self {
                 latency_us: f32::MAX,
                 calls: f32::MAX,
@@ -77,7 +83,7 @@ impl Candidate {
 
         // As signed numbers of 32 bits, which the processor converts in one instruction; in flight
         // is below 2^24.
-        let calls = (load.in_flight() as i32 + 1) as f32;
+        let calls = (in_flight as i32 + 1) as f32;
         Self {
             latency_us: load.latency().faded(now_ms),
             calls,
@@ -110,7 +116,7 @@ impl Picker for PeakEwma {
         context: &mut PickContext<'_>,
     ) -> Option<usize> {
         self.0.pick(set, request, context, |first, second| {
-            self.faster(set, first, second)
+            self.faster(set, request, first, second)
         })
     }
 }
