@@ -486,6 +486,7 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
             authority: endpoint.authority(),
             socket: address.endpoint().socket(),
             bounds,
+            room_wait: self.settings.response_timeout,
             mesh,
         };
 

@@ -30,6 +30,14 @@ const SEND_BUFFER: usize = 128 * 1024;
 /// The maximum size of the headers of an HTTP/2 response, as RFC 9113 section 6.5.2 counts it.
 const HEADERS_MAX: u32 = 64 * 1024;
 
+/// hyper's limit on streams until the server's settings arrive. No server states this number.
+const LIMIT_UNSTATED: usize = usize::MAX - 1;
+/// The limit that is presumed of a server whose settings are late: the least that RFC 9113 section
+/// 6.5.2 recommends.
+const LIMIT_PRESUMED: usize = 100;
+/// hyper does not tell when the settings arrive. These are the pauses between looks at them.
+const SETTINGS_PAUSES_MS: [u64; 12] = [1, 1, 2, 4, 8, 16, 32, 64, 128, 250, 250, 250];
+
 /// Counts one open connection while it is held: in the pool and for its key.
 pub(super) type ConnectionCount = (Arc<()>, Arc<()>);
 
@@ -155,6 +163,7 @@ pub(super) async fn http2<B: RequestBody>(
         // connection's window covers all streams, so an unread response cannot block the others.
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX)
+        .initial_max_send_streams(LIMIT_UNSTATED)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(HEADERS_MAX)
         .max_local_error_reset_streams(STREAM_ERRORS_MAX)
@@ -170,11 +179,32 @@ pub(super) async fn http2<B: RequestBody>(
 
     tasks::spawn(async move {
         let mut connection = pin!(connection);
+        let _ends_the_wait = usage.has_limit.clone().drop_guard();
+
+        let mut pauses = pin!(async {
+            for pause_ms in SETTINGS_PAUSES_MS {
+                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            }
+        });
+        let mut is_waiting = true;
+
         // The server may change its limit on streams at any time, so read it after each poll.
         let driving = poll_fn(|cx| {
             let polled = connection.as_mut().poll(cx);
-            if polled.is_pending() {
-                usage.limit(connection.current_max_send_streams());
+            if polled.is_ready() {
+                return polled;
+            }
+
+            let limit = match connection.current_max_send_streams() {
+                LIMIT_UNSTATED if is_waiting && pauses.as_mut().poll(cx).is_pending() => {
+                    return polled;
+                }
+                LIMIT_UNSTATED => LIMIT_PRESUMED,
+                stated => stated,
+            };
+            usage.limit(limit);
+            if std::mem::take(&mut is_waiting) {
+                usage.has_limit.cancel();
             }
             polled
         });

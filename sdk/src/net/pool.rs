@@ -11,6 +11,7 @@
 use std::fmt;
 use std::hash::Hash;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,19 @@ use super::idle_connections::{IdleConnections, Reservation, Reuse};
 use super::pool_settings::{Bounds, Ping, PoolSettings, Protocol};
 use super::pooled_connection::{PooledConnection, Sender};
 use super::request_body::RequestBody;
-use super::shared_connections::{LeasedStream, Usage};
+use super::shared_connections::{LeasedStream, SharedConnections, Usage};
+
+/// See [`Peer::room_wait`].
+const ROOM_WAIT: Duration = Duration::from_secs(30);
 
 /// The other end of a connection.
 pub(crate) struct Peer<'a> {
     pub(crate) authority: &'a str,
     pub(crate) socket: Option<SocketAddr>,
     pub(crate) bounds: Bounds,
+    /// How long a request waits for a stream if a limit forbids another HTTP/2 connection;
+    /// [`ROOM_WAIT`] if none.
+    pub(crate) room_wait: Option<Duration>,
     /// A dialer of the mesh, which replaces that of the pool, and the service in the peer's
     /// certificate.
     pub(crate) mesh: Option<(&'a Dialer, &'a str)>,
@@ -98,6 +105,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             authority,
             socket,
             bounds,
+            room_wait: None,
             mesh: None,
         };
         let fresh = false;
@@ -120,6 +128,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             authority,
             socket,
             bounds,
+            room_wait: None,
             mesh: None,
         };
         let fresh = true;
@@ -173,26 +182,41 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         peer: &Peer<'_>,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
         let connections = self.shared.http2_connections(key, runtime);
-        if let Some(leased) = connections.lease() {
+        if !connections.has_queue()
+            && let Some(leased) = connections.lease()
+        {
             return Ok(Self::http2(leased, Origin::Reused));
         }
+        Box::pin(self.open_http2(key, &connections, peer)).await
+    }
 
-        // Open one connection at a time, so that a burst of requests does not open one each. Check
-        // again under the lock, because another request may have opened one meanwhile.
-        let _one_at_a_time = connections.connect_lock.lock().await;
-        if let Some(leased) = connections.lease() {
-            return Ok(Self::http2(leased, Origin::Reused));
-        }
+    /// Opens another HTTP/2 connection for a request that has found no room, unless room comes
+    /// first. A request is never queued on a full connection, where it would wait without a bound.
+    async fn open_http2(
+        &self,
+        key: K,
+        connections: &SharedConnections<B>,
+        peer: &Peer<'_>,
+    ) -> Result<PooledConnection<K, B>, ConnectError> {
+        let mut patience = pin!(tokio::time::sleep(peer.room_wait.unwrap_or(ROOM_WAIT)));
 
-        let (stream, reservation) = match Box::pin(self.open(key, peer)).await {
-            Ok(opened) => opened,
-            // A limit forbids another connection. Use the least busy of the full ones, if there is
-            // any: sending the request then waits until one of its streams ends.
-            Err(error @ ConnectError::Bound { .. }) => {
-                let leased = connections.lease_any().ok_or(error)?;
+        // One connection is opened at a time, so that a burst of requests does not open one each.
+        let _turn = connections.turn().await;
+        let (stream, reservation) = loop {
+            connections.until_limit_is_known().await;
+            if let Some(leased) = connections.lease() {
                 return Ok(Self::http2(leased, Origin::Reused));
             }
-            Err(error) => return Err(error),
+
+            match self.open(key, peer).await {
+                Err(error @ ConnectError::Bound { .. }) if connections.has_usable() => {
+                    tokio::select! {
+                        () = connections.room.notified() => {}
+                        () = &mut patience => return Err(error),
+                    }
+                }
+                opened => break opened?,
+            }
         };
 
         // Both guards count against limits: `count` while the connection is open, and
@@ -201,7 +225,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             count,
             pending_count,
         } = reservation;
-        let usage = Usage::new();
+        let usage = Usage::new(&connections.room);
         let sender = Box::pin(connect::http2(
             stream,
             peer.authority,

@@ -2,13 +2,15 @@
 //!
 //! Requests fill the first connection before the next one is opened, so that surplus connections
 //! become idle and are closed. A connection takes as many streams as the server allows, at most
-//! [`STREAMS_MAX`]. Used by [`super::Pool`].
+//! [`STREAMS_MAX`], and only one until the server has stated its limit. Used by [`super::Pool`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 use hyper::client::conn::http2;
 use parking_lot::Mutex;
+use tokio::sync::{MutexGuard, Notify};
+use tokio_util::sync::CancellationToken;
 
 use super::replay_body::ReplayBody;
 
@@ -22,7 +24,17 @@ pub(super) struct SharedConnections<B> {
     open: Mutex<Vec<SharedConnection<B>>>,
     /// Held while a connection is opened, so that a burst of requests opens only as many as it
     /// needs.
-    pub(super) connect_lock: tokio::sync::Mutex<()>,
+    connect_lock: tokio::sync::Mutex<()>,
+    /// Each request that holds that lock or waits for it has a clone.
+    queued: Arc<()>,
+    /// Notified when a stream of a full connection ends.
+    pub(super) room: Arc<Notify>,
+}
+
+/// The first place in the queue of the requests that have found no room.
+pub(super) struct Turn<'a> {
+    _lock: MutexGuard<'a, ()>,
+    _queued: Arc<()>,
 }
 
 struct SharedConnection<B> {
@@ -38,17 +50,22 @@ pub(super) struct Usage {
     max: AtomicUsize,
     /// Whether the server refuses further streams.
     refuses: AtomicBool,
+    /// Cancelled once `max` is set, or the connection has ended.
+    pub(super) has_limit: CancellationToken,
+    room: Arc<Notify>,
 }
 
 /// One stream of a connection; counted until it is dropped.
 pub(super) struct Stream(Arc<Usage>);
 
 impl Usage {
-    pub(super) fn new() -> Arc<Self> {
+    pub(super) fn new(room: &Arc<Notify>) -> Arc<Self> {
         Arc::new(Self {
             streams: AtomicU32::new(0),
-            max: AtomicUsize::new(usize::MAX),
+            max: AtomicUsize::new(1),
             refuses: AtomicBool::new(false),
+            has_limit: CancellationToken::new(),
+            room: Arc::clone(room),
         })
     }
 
@@ -58,7 +75,10 @@ impl Usage {
     }
 
     fn has_room(&self) -> bool {
-        let streams = self.streams.load(Relaxed);
+        self.has_room_beside(self.streams.load(Relaxed))
+    }
+
+    fn has_room_beside(&self, streams: u32) -> bool {
         streams < STREAMS_MAX && (streams as usize) < self.max.load(Relaxed).max(1)
     }
 }
@@ -77,7 +97,10 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.0.streams.fetch_sub(1, Relaxed);
+        let before = self.0.streams.fetch_sub(1, Relaxed);
+        if !self.0.has_room_beside(before) {
+            self.0.room.notify_one();
+        }
     }
 }
 
@@ -89,6 +112,8 @@ impl<B> Default for SharedConnections<B> {
         Self {
             open: Mutex::default(),
             connect_lock: tokio::sync::Mutex::default(),
+            queued: Arc::default(),
+            room: Arc::default(),
         }
     }
 }
@@ -108,14 +133,25 @@ impl<B> SharedConnections<B> {
         self.open.lock().iter().any(SharedConnection::is_usable)
     }
 
-    /// Returns a stream of the least used connection, which may have to wait for the end of another
-    /// one. For when no further connection may be opened.
-    pub(super) fn lease_any(&self) -> Option<LeasedStream<B>> {
-        let open = self.open.lock();
-        let usable = open.iter().filter(|connection| connection.is_usable());
-        usable
-            .min_by_key(|connection| connection.usage.streams.load(Relaxed))
-            .map(SharedConnection::lease)
+    /// Returns whether requests wait for room, which a new one must not pass.
+    pub(super) fn has_queue(&self) -> bool {
+        Arc::strong_count(&self.queued) > 1
+    }
+
+    /// Waits until the requests before this one have their streams.
+    pub(super) async fn turn(&self) -> Turn<'_> {
+        Turn {
+            _queued: Arc::clone(&self.queued),
+            _lock: self.connect_lock.lock().await,
+        }
+    }
+
+    /// Waits until it is known how many streams the newest connection takes.
+    pub(super) async fn until_limit_is_known(&self) {
+        let newest = self.open.lock().last().map(|it| it.usage.has_limit.clone());
+        if let Some(has_limit) = newest {
+            has_limit.cancelled().await;
+        }
     }
 
     /// Adds an open connection and returns its first stream, and whether it is a surplus one.
@@ -173,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_connection_has_room_up_to_the_limit_of_its_server() {
-        let usage = Usage::new();
+        let usage = Usage::new(&Arc::default());
         usage.limit(2);
         let streams = [Stream::begin(&usage), Stream::begin(&usage)];
         assert!(!usage.has_room());

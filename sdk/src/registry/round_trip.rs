@@ -115,6 +115,7 @@ impl Requester {
             authority: server.address.authority(),
             socket: server.socket,
             bounds: Bounds::NONE,
+            room_wait: None,
             mesh: None,
         };
         // Watches use the connection later, so it must not stop with the runtime of this request.
