@@ -16,13 +16,14 @@ use tracing::Instrument as _;
 
 use super::attempt_log::OpenAttempt;
 use super::classify::{Awaited, ResponseClassifier, record_failure, refuses_connection};
+use super::dead_server::{LOOK_EVERY, RESPONSE_PATIENCE, SERVER_IS_DEAD, Silence};
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use super::plan::{CallPlan, CallTarget};
 use super::response_end::record_response;
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
-use crate::endpoint::{EndpointKey, Outcome};
+use crate::endpoint::{EndpointKey, EndpointStats, Outcome};
 use crate::error::{Attempt, Cause, Reason, Rejection};
 use crate::load::{self, Undelivered};
 use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload, UploadStalled};
@@ -177,7 +178,8 @@ impl<T> AttemptSettings<'_, T> {
                 } else {
                     Instant::now()
                 };
-                self.await_response(sending, sent_at, limit, upload).await
+                self.await_response(sending, sent_at, limit, upload, open.picked.stats())
+                    .await
             };
             let mut failure = match result {
                 Ok(Ok(response)) => return Ok(backup.into_sent(response, connection, self.plan)),
@@ -351,32 +353,58 @@ impl<T> AttemptSettings<'_, T> {
         Backup { copy, head, upload }
     }
 
-    /// Waits for the response headers, until `limit` or the response timeout. That timeout begins
-    /// again whenever the request body moves, so that it does not cut a long upload.
+    /// Waits for the response headers, until `limit`, the response timeout or the death of the
+    /// server. The last two are put off whenever the request body moves, so that they do not cut a
+    /// long upload.
     async fn await_response<B: RequestBody, F: Future>(
         &self,
         mut sending: Pin<&mut F>,
         mut waits_since: Instant,
         limit: Option<TimeLimit>,
         upload: Option<&Upload<B>>,
+        server: &EndpointStats,
     ) -> Result<F::Output, TimeLimit> {
+        let mut silence = Silence::default();
+        let mut now = waits_since;
         loop {
-            let response_limit = self.plan.limits.response_timeout.map(|timeout| TimeLimit {
-                at: waits_since + timeout,
-                reason: Reason::Timeout,
-                cause: "no response in time",
-            });
-            let passed = match within(earlier(limit, response_limit), sending.as_mut()).await {
-                Ok(output) => return Ok(output),
-                Err(passed) => passed,
-            };
+            let look_at = now + LOOK_EVERY;
+            let due = self.response_limit(limit, waits_since);
+            let wake_at = due.map_or(look_at, |due| due.at.min(look_at));
+            if let Ok(output) = tokio::time::timeout_at(wake_at, sending.as_mut()).await {
+                return Ok(output);
+            }
 
-            let has_time_left = limit.is_none_or(|limit| Instant::now() < limit.at);
-            match upload.and_then(Upload::moved_at) {
-                Some(moved_at) if has_time_left && moved_at > waits_since => waits_since = moved_at,
-                _ => return Err(passed),
+            now = Instant::now();
+            if let Some(moved_at) = upload.and_then(Upload::moved_at)
+                && moved_at > waits_since
+            {
+                waits_since = moved_at;
+                silence.end();
+            }
+
+            if let Some(due) = self.response_limit(limit, waits_since)
+                && due.at <= now
+            {
+                return Err(due);
+            }
+            if silence.has_lasted(server, RESPONSE_PATIENCE) {
+                return Err(TimeLimit {
+                    at: now,
+                    reason: Reason::Broken,
+                    cause: SERVER_IS_DEAD,
+                });
             }
         }
+    }
+
+    /// Returns `limit` or the end of the response timeout, whichever is earlier.
+    fn response_limit(&self, limit: Option<TimeLimit>, waits_since: Instant) -> Option<TimeLimit> {
+        let timeout = self.plan.limits.response_timeout.map(|timeout| TimeLimit {
+            at: waits_since + timeout,
+            reason: Reason::Timeout,
+            cause: "no response in time",
+        });
+        earlier(limit, timeout)
     }
 
     /// Describes a send that ended with an error, and recovers the request if it may be sent again.

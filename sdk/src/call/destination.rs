@@ -12,7 +12,7 @@ use super::stats::CallStats;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
 use crate::error::{Error, chain};
-use crate::net::Dialer;
+use crate::net::{Dialer, Ping};
 use crate::retry::RetryBudget;
 use crate::snapshot::Snapshot;
 
@@ -31,6 +31,8 @@ pub(crate) trait CallSource: Send + Sync {
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
     /// Returns the flag that is set while the registry accepts the client's traffic summaries.
     fn marks_requests(&self) -> Arc<AtomicBool>;
+    /// Returns how silent HTTP/2 connections are checked.
+    fn ping(&self) -> Ping;
 }
 
 /// The state that the calls to one service share. The balancer keeps its client alive.
@@ -68,6 +70,12 @@ impl Destination {
     #[inline]
     pub(super) fn marks_requests(&self) -> bool {
         self.marks_requests.load(Relaxed)
+    }
+
+    /// Returns how silent HTTP/2 connections are checked.
+    pub(super) fn ping(&self) -> Ping {
+        let source = self.balancer.owner::<Box<dyn CallSource>>();
+        source.map(|source| source.ping()).unwrap_or_default()
     }
 
     /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints

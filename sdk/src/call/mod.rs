@@ -17,6 +17,7 @@ mod attempt_outcome;
 mod caller_identity;
 mod capacity_refusals;
 mod classify;
+mod dead_server;
 mod deadline;
 mod declared_protocol;
 mod destination;
@@ -64,6 +65,8 @@ mod upstream;
 pub use crate::net::is_grpc;
 pub(crate) use caller_identity::CallerIdentity;
 pub use classify::{ResponseClassifier, awaits_grpc_status, counted_status};
+#[doc(hidden)]
+pub use dead_server::ServerWatch;
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 #[doc(hidden)]
 pub use declared_protocol::{Declared, DeclaredProtocol};

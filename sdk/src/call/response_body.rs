@@ -12,6 +12,7 @@ use http_body_util::{BodyExt, Collected};
 use tokio::time::{Sleep, sleep_until};
 
 use super::classify::Awaited;
+use super::dead_server::{SERVER_IS_DEAD, ServerWatch};
 use super::deadline::Deadline;
 use super::judged_body::JudgedBody;
 use super::limiter::Permit;
@@ -20,7 +21,6 @@ use crate::balance::PickGuard;
 use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
 use crate::net::{PooledConnection, RequestBody, Upload};
-use crate::snapshot::Member;
 
 /// The operation that errors name.
 const READING: &str = "reading the body of a response";
@@ -31,7 +31,8 @@ const READING: &str = "reading the body of a response";
 /// upgraded stream.
 ///
 /// Reading fails when the deadline of the call passes. The source of that error is an [`io::Error`]
-/// of the kind `TimedOut`.
+/// of the kind `TimedOut`. A body without a length also fails, with `ConnectionAborted`, when it
+/// has been silent for ten seconds in which the registry got no sign of life from its instance.
 pub struct ResponseBody<B: RequestBody>(pub(super) CallBody<B, PooledConnection<EndpointKey, B>>);
 
 /// The body of a response over any transport.
@@ -39,11 +40,11 @@ pub(crate) struct CallBody<B, C: Connection>(Box<Parts<B, C>>);
 
 /// In a box, because a response is moved many times.
 struct Parts<B, C: Connection> {
-    // None after the deadline.
+    // None after the deadline, or the death of the server.
     incoming: Option<C::Body>,
     connection: Option<C>,
     judged: Option<JudgedBody>,
-    member: Arc<Member>,
+    server: ServerWatch,
     // The permit under the concurrency limit, if there is one.
     permit: Option<Permit>,
     // The request body, whose failure also ends the response.
@@ -64,7 +65,7 @@ impl<B: RequestBody, C: Connection> CallBody<B, C> {
     ) -> Self {
         let is_empty = incoming.is_end_stream();
         let mut parts = Box::new(Parts {
-            member: Arc::clone(picked.member()),
+            server: ServerWatch::new(Arc::clone(picked.member())),
             judged: Some(JudgedBody::new(picked, awaited, &incoming)),
             incoming: Some(incoming),
             connection,
@@ -139,20 +140,47 @@ impl<B: RequestBody> ResponseBody<B> {
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {
-        self.0.0.member.endpoint()
+        self.0.0.server.member.endpoint()
+    }
+
+    /// Resolves when the registry has had no sign of life from the endpoint for ten seconds, and
+    /// lists a healthy one. For an upgraded connection, such as a WebSocket, which only the
+    /// application can close.
+    pub fn server_lost(&self) -> impl Future<Output = ()> + Send + use<B> {
+        let mut server = self.watch_server();
+        std::future::poll_fn(move |cx| server.poll_dead(cx))
+    }
+
+    /// Begins to follow the endpoint, for an upgraded connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch_server(&self) -> ServerWatch {
+        ServerWatch::new(Arc::clone(&self.0.0.server.member))
     }
 }
 
 impl<B: RequestBody, C: Connection> Parts<B, C> {
-    /// Returns the next frame, or an error instead of waiting beyond the deadline.
+    /// Returns the next frame, or an error instead of waiting beyond the deadline or for a dead
+    /// server.
     fn poll_in_time(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError<C>>>> {
         if let Some(incoming) = &mut self.incoming {
-            let frame = Pin::new(incoming).poll_frame(cx);
-            if frame.is_ready() || !self.timer.has_expired(cx) {
+            let frame = Pin::new(&mut *incoming).poll_frame(cx);
+            if frame.is_ready() {
+                self.server.moved();
                 return frame;
+            }
+
+            let may_be_stream = incoming.size_hint().exact().is_none();
+            if may_be_stream && self.server.poll_dead(cx).is_ready() {
+                self.incoming = None;
+                let dead = io::Error::new(io::ErrorKind::ConnectionAborted, SERVER_IS_DEAD);
+                return Poll::Ready(Some(Err(C::body_error(dead))));
+            }
+            if !self.timer.has_expired(cx) {
+                return Poll::Pending;
             }
         }
 

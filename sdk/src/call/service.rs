@@ -426,9 +426,10 @@ impl<B: RequestBody> Shared<B> {
             settings.pool.dialer.offer_http2();
         }
 
+        let pool = Pool::pinging(settings.pool.clone(), destination.ping());
         Self {
             destination,
-            upstream: Upstream::new(&settings, Pool::new(settings.pool.clone())),
+            upstream: Upstream::new(&settings, pool),
             other_upstreams: RwLock::default(),
             settings,
         }
@@ -444,10 +445,11 @@ impl<B: RequestBody> Shared<B> {
         let mut upstreams = self.other_upstreams.write();
         let upstream = upstreams.entry(Arc::clone(service)).or_insert_with(|| {
             // With TLS, the dialer must expect the certificate of that service.
-            let pool = Pool::new(PoolSettings {
+            let settings = PoolSettings {
                 dialer: self.settings.pool.dialer.for_service(service),
                 ..self.settings.pool.clone()
-            });
+            };
+            let pool = Pool::pinging(settings, self.destination.ping());
             Arc::new(Upstream::new(&self.settings, pool))
         });
         Arc::clone(upstream)

@@ -10,6 +10,7 @@ use super::handle::Client;
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{CallSource, CallStats, MeshAccess, PlaintextCall, ServiceRules};
 use crate::error::Error;
+use crate::net::Ping;
 use crate::watch::Listing;
 
 /// What calls do at an instance that declares mutual TLS.
@@ -121,6 +122,11 @@ impl CallSource for ClientCallSource {
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
         let Client { base, started, .. } = &self.client;
         started.watched.call_stats(balancer, base)
+    }
+
+    fn ping(&self) -> Ping {
+        let interval = self.client.base.config.http2_ping;
+        interval.map(Ping::every).unwrap_or_default()
     }
 
     fn marks_requests(&self) -> Arc<AtomicBool> {

@@ -51,6 +51,7 @@ pub struct ClientBuilder {
     pub(crate) watches_max: usize,
     pub(crate) discover_timeout: Duration,
     pub(crate) ejection: Ejection,
+    pub(crate) http2_ping: Option<Duration>,
     /// Times calls and ejections.
     pub(crate) clock: Clock,
     pub(crate) zone: Option<String>,
@@ -123,6 +124,7 @@ impl Default for ClientBuilder {
             follow_rules: true,
             discover_timeout: Duration::from_secs(2),
             ejection: Ejection::default(),
+            http2_ping: None,
             clock: Clock::process(),
             time_calls: false,
 
@@ -315,6 +317,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets after which silence an HTTP/2 connection with a call sends a ping to its instance: 310 s
+    /// by default. Without an acknowledgement in the same time, or in 20 s, its calls fail. gRPC
+    /// servers close a connection that pings more often than they permit, usually every five minutes.
+    pub fn http2_ping(mut self, interval: Duration) -> Self {
+        self.http2_ping = Some(interval);
+        self
+    }
+
     /// Sets the zone of this process, for balancers whose settings name none.
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.zone = Some(name.into()).filter(|name| !name.is_empty());
@@ -468,6 +478,9 @@ impl ClientBuilder {
             }
         }
 
+        if self.http2_ping == Some(Duration::ZERO) {
+            return Err(invalid("http2_ping", "must be more than 0"));
+        }
         if self.wait > callboard_proto::index::WAIT_MAX {
             return Err(invalid("wait", "must be at most 10m, the servers' maximum"));
         }

@@ -5,10 +5,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use callboard_proto::api::query::parse_bool;
+use callboard_proto::duration::GoDuration;
 use tracing::warn;
 
 use super::builder::{ClientBuilder, SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN};
@@ -27,6 +29,8 @@ const PREFIXES: [&str; 2] = ["CALLBOARD", "CONSUL"];
 enum EnvironmentError {
     #[error("…_{name} is {text:?}; accepted: true, false")]
     NotBoolean { name: &'static str, text: String },
+    #[error("…_{name} is {text:?}; accepted: a duration such as 30s")]
+    NotDuration { name: &'static str, text: String },
     #[error("CALLBOARD_APP_NODE needs CALLBOARD_APP_NODE_ADDRESS")]
     NodeWithoutAddress,
     /// With the message of [`TokenFile::open`].
@@ -46,6 +50,7 @@ impl ClientBuilder {
     /// | `…_HTTP_SSL_VERIFY` | `false`: the servers' certificates are not verified |
     /// | `…_CACERT`, `…_CAPATH`, `…_CLIENT_CERT`, `…_CLIENT_KEY`, `…_TLS_SERVER_NAME` | [`crate::http::TlsOptions`] |
     /// | `…_REPORT_TRAFFIC`, `…_CALLER` | [`Self::report_traffic`], [`Self::caller`] |
+    /// | `…_HTTP2_PING` | [`Self::http2_ping`], such as `30s` |
     ///
     /// These describe the application: `CALLBOARD_APP_DATACENTER`,
     /// `CALLBOARD_APP_CACHE_DIR`, `CALLBOARD_APP_AUTH_METHOD` and
@@ -103,6 +108,7 @@ impl ClientBuilder {
 
         self.report_traffic = self.report_traffic.or(reports_traffic);
         fill(&mut self.caller, read, "CALLER");
+        self.http2_ping = self.http2_ping.or(duration(read, "HTTP2_PING")?);
 
         if self.servers.is_empty()
             && let Some(list) = setting(read, "HTTP_ADDR")
@@ -195,6 +201,17 @@ fn flag(read: Read<'_>, name: &'static str) -> Result<Option<bool>, EnvironmentE
     match parse_bool(&text) {
         Some(value) => Ok(Some(value)),
         None => Err(EnvironmentError::NotBoolean { name, text }),
+    }
+}
+
+/// Reads a [`setting`] that is a duration.
+fn duration(read: Read<'_>, name: &'static str) -> Result<Option<Duration>, EnvironmentError> {
+    let Some(text) = setting(read, name) else {
+        return Ok(None);
+    };
+    match GoDuration::parse(&text).ok().and_then(GoDuration::positive) {
+        Some(duration) => Ok(Some(duration)),
+        None => Err(EnvironmentError::NotDuration { name, text }),
     }
 }
 

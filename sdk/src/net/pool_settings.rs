@@ -68,6 +68,19 @@ impl Default for Ping {
     }
 }
 
+impl Ping {
+    /// Pings after `interval`, and waits as long for the acknowledgement, or the default time if that
+    /// is shorter.
+    pub(crate) fn every(interval: Duration) -> Self {
+        let default = Self::default();
+        Self {
+            interval,
+            timeout: default.timeout.min(interval),
+            ..default
+        }
+    }
+}
+
 /// Limits on the connections to one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {

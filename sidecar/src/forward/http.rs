@@ -398,7 +398,8 @@ impl Exchange<'_> {
                     if is_websocket {
                         flow.follow_frames();
                     }
-                    tunnel::relay(links, &worker, &upstream, body.endpoint(), &flow).await;
+                    let watch = Some(body.watch_server());
+                    tunnel::relay(links, &worker, &upstream, body.endpoint(), watch, &flow).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::error::chain;
 use callboard::mesh::Admission;
 use callboard::registration::QuietStream;
 use futures_util::FutureExt as _;
@@ -243,7 +244,7 @@ impl http_body::Body for ResponseBody {
                     Some(data) => report.record_data(data.len() as u64),
                     None => report.record_end(frame.trailers_ref()),
                 },
-                Some(Err((failure, error))) => report.record_error(*failure, error.to_string()),
+                Some(Err((failure, error))) => report.record_error(*failure, chain(&**error)),
                 None => report.record_end(None),
             }
         }

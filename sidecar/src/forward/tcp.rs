@@ -143,6 +143,7 @@ async fn relay(
         worker,
         upstream,
         instance.endpoint(),
+        None,
         flow
     ));
     flow.watch(&mut picked, joined).await;

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::call::ServerWatch;
 use callboard::endpoint::Endpoint;
 use futures_util::TryFutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -38,12 +39,13 @@ thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].i
 
 /// Runs a tunnel between a client and `instance`: copies bytes both ways until both directions have
 /// ended, one fails, or the sidecar closes the tunnel. `flow` counts the bytes, and notes which
-/// side has failed.
+/// side has failed. With `watch`, the tunnel ends when the instance is dead.
 pub(crate) async fn relay(
     [client, server]: [&mut Link; 2],
     worker: &Worker,
     upstream: &Arc<WorkerUpstream>,
     instance: &Endpoint,
+    watch: Option<ServerWatch>,
     flow: &Flow<'_>,
 ) {
     upstream.counters().tunnels.fetch_add(1, Relaxed);
@@ -51,7 +53,7 @@ pub(crate) async fn relay(
     server.keep_alive(upstream.shared.timeouts.keepalive);
     // The worker aborts a tracked tunnel if it stays idle, or if its instance has left the
     // upstream.
-    let tunnel = worker.tunnels.add(upstream, instance, flow.state());
+    let tunnel = worker.tunnels.add(upstream, instance, watch, flow.state());
 
     let websocket_is_over = async {
         worker.closed.of(&upstream.shared).overdue.cancelled().await;

@@ -258,6 +258,7 @@ async fn connect(
             &worker,
             &upstream,
             instance.endpoint(),
+            None,
             &flow
         ));
         // This runs the tunnel, and tells the balancer whether the instance has served it well.

@@ -1,5 +1,5 @@
 //! Ends the TCP connections and tunnels of a worker that are idle, whose instance has left their
-//! upstream, or that would hold up a stop with nothing in flight.
+//! upstream or is dead, or that would hold up a stop with nothing in flight.
 //!
 //! The worker checks them once a second, so that the copying needs no timer.
 
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use callboard::call::Removal;
+use callboard::call::{Removal, ServerWatch};
 use callboard::endpoint::Endpoint;
 use callboard::registration::QUIET_AFTER;
 use parking_lot::Mutex;
@@ -25,6 +25,8 @@ pub(crate) enum CloseReason {
     Idle(Duration),
     #[error("the instance left the upstream or went into maintenance {0:?} ago")]
     Removed(Duration),
+    #[error("it is silent, and the registry gets no sign of life from the instance")]
+    Dead,
     #[error("one side does not acknowledge data or keepalive probes")]
     Unreachable,
     #[error("the sidecar is stopping")]
@@ -119,6 +121,8 @@ struct TrackedTunnel {
     activity: u32,
     idle_since: Instant,
     removal: Removal,
+    /// Only for an upgraded request. A failing check ends no plain connection.
+    server: Option<ServerWatch>,
 }
 
 impl Tunnels {
@@ -127,6 +131,7 @@ impl Tunnels {
         &self,
         upstream: &Arc<WorkerUpstream>,
         instance: &Endpoint,
+        server: Option<ServerWatch>,
         state: &Arc<ConnectionState>,
     ) -> Arc<Tunnel> {
         let tunnel = Arc::new(Tunnel {
@@ -143,6 +148,7 @@ impl Tunnels {
             activity: 0,
             idle_since: Instant::now(),
             removal: Removal::of(instance),
+            server,
         };
         self.0.lock().push(tracked);
         tunnel
@@ -172,6 +178,9 @@ impl Tunnels {
             if tracked.activity != tunnel.state.activity() {
                 tracked.activity = tunnel.state.activity();
                 tracked.idle_since = now;
+                if let Some(server) = &mut tracked.server {
+                    server.moved();
+                }
             }
 
             let reason = if tracked
@@ -179,6 +188,8 @@ impl Tunnels {
                 .is_due(targets.as_deref(), timeouts.removed_grace)
             {
                 CloseReason::Removed(timeouts.removed_grace)
+            } else if tracked.server.as_mut().is_some_and(ServerWatch::is_dead) {
+                CloseReason::Dead
             } else if let Some(idle_max) = tunnel.idle_max(timeouts)
                 && now - tracked.idle_since >= idle_max
             {
