@@ -24,6 +24,7 @@ use tokio_util::either::Either;
 use super::accept::PlainListener;
 use super::observe::Observer;
 use super::plaintext_count::PlaintextCount;
+use super::upgrades::FollowedListener;
 use crate::call::is_grpc;
 use crate::error::{Cause, Rejection, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
@@ -173,9 +174,9 @@ impl AsyncWrite for Accepted {
     }
 }
 
-impl Connected<IncomingStream<'_, MeshListener>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, MeshListener>) -> Self {
-        stream.io().peer.clone()
+impl Connected<IncomingStream<'_, FollowedListener<MeshListener>>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, FollowedListener<MeshListener>>) -> Self {
+        stream.io().stream.peer.clone()
     }
 }
 

@@ -6,6 +6,7 @@
 //! instance is deregistered. `tonic::serve` shares all of this.
 
 mod accept;
+mod draining;
 #[cfg(feature = "tls")]
 pub(crate) mod mesh;
 mod observe;
@@ -17,7 +18,9 @@ mod serve;
 mod server_metrics;
 mod subscriptions;
 mod unsent;
+mod upgrades;
 
+pub use draining::Draining;
 #[cfg(feature = "tonic")]
 pub(crate) use serve::Acceptor;
 pub use serve::{Registering, Serve, Serving, serve};

@@ -5,18 +5,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::serve::ListenerExt as _;
+use axum::{Extension, Router};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::accept::{PlainListener, plain};
+use super::draining::Draining;
 #[cfg(feature = "tls")]
 use super::mesh::{MeshListener, Peer, enforce};
 use super::observe::{Observer, observe};
 use super::probes::Probes;
 use super::subscriptions::end_when_quiet;
 use super::unsent::Unsent;
+use super::upgrades::Upgrades;
 use crate::call::{InboundLayer, ServedLog};
 use crate::client::Client;
 use crate::error::{Cause, Error};
@@ -33,8 +36,8 @@ const LINGER: Duration = Duration::from_secs(1);
 /// load with each response: see [`crate::load`]. It enforces the [rate limits](crate::rate_limit)
 /// of its service, and reports the calls that their callers do not report, for `callboard top`.
 ///
-/// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace
-/// context of the request: see [`InboundLayer`].
+/// Handlers can extract `ConnectInfo<SocketAddr>` and the extension [`Draining`]. Their calls inherit
+/// the deadline and the trace context of the request: see [`InboundLayer`].
 ///
 /// ```no_run
 /// use axum::Router;
@@ -56,7 +59,15 @@ const LINGER: Duration = Duration::from_secs(1);
 /// # }
 /// ```
 pub fn serve(listener: TcpListener, router: Router) -> Serve {
-    Serve::new(listener, router, run_axum).probes("/live", "/ready")
+    let upgrades = Upgrades::default();
+    let of_server = upgrades.clone();
+    let run = |acceptor, router, stop| run_axum(acceptor, router, stop, of_server);
+
+    let serve = Serve {
+        upgrades,
+        ..Serve::new(listener, router, run)
+    };
+    serve.probes("/live", "/ready")
 }
 
 /// Runs axum's server until `stop` is cancelled and the last connection has ended.
@@ -64,11 +75,19 @@ async fn run_axum(
     acceptor: Acceptor,
     router: Router,
     stop: CancellationToken,
+    upgrades: Upgrades,
 ) -> Result<(), Cause> {
     let stopped = stop.cancelled_owned();
+    let router = router.layer(axum::middleware::from_fn_with_state(
+        upgrades.clone(),
+        Upgrades::note,
+    ));
+
     match acceptor {
         Acceptor::Plain(listener) => {
             let make_service = router.into_make_service_with_connect_info::<SocketAddr>();
+            // axum gives the address of a client only for its own kinds of listener.
+            let listener = upgrades.follow(listener).tap_io(|_stream| {});
             let server = axum::serve(listener, make_service);
             Ok(server.with_graceful_shutdown(stopped).await?)
         }
@@ -81,7 +100,7 @@ async fn run_axum(
             // which has to see the normalized path.
             let service = axum::middleware::from_fn(enforce).layer(router.with_state(()));
             let make_service = service.into_make_service_with_connect_info::<Peer>();
-            let server = axum::serve(listener, make_service);
+            let server = axum::serve(upgrades.follow(listener), make_service);
             Ok(server.with_graceful_shutdown(stopped).await?)
         }
     }
@@ -107,6 +126,7 @@ pub struct Serve {
     probes: Option<(String, String)>,
     drain: Drain,
     spawn: Spawn,
+    upgrades: Upgrades,
     protocol: Option<&'static str>,
     #[cfg(feature = "tls")]
     exposed: Vec<String>,
@@ -138,6 +158,7 @@ impl Serve {
             probes: None,
             drain: Drain::default(),
             spawn,
+            upgrades: Upgrades::default(),
             protocol: None,
             #[cfg(feature = "tls")]
             exposed: Vec::new(),
@@ -263,8 +284,9 @@ impl Registering {
             _ = &mut signal => {
                 server.probes.flight.leave();
                 let grace = server.drain.grace;
+                let upgrades = server.upgrades.clone();
                 let finished = tokio::time::timeout(grace, server.finish_in_time()).await.is_ok();
-                return Ok(Drained { finished, deregistered: false });
+                return Ok(with_upgrades(Drained { finished, deregistered: false }, &upgrades));
             }
         };
 
@@ -331,6 +353,7 @@ impl Registering {
         );
         let mut router = serve
             .router
+            .layer(Extension(Draining::new(&stop)))
             .layer(end_subscriptions)
             .layer(count_unsent)
             .layer(flight.clone())
@@ -354,6 +377,7 @@ impl Registering {
             address,
             in_flight: in_flight.clone(),
             unsent,
+            upgrades: serve.upgrades,
             probes,
             served,
             drain: serve.drain,
@@ -419,6 +443,7 @@ struct Server {
     address: SocketAddr,
     in_flight: InFlight,
     unsent: Unsent,
+    upgrades: Upgrades,
     probes: Probes,
     served: Arc<ServedLog>,
     drain: Drain,
@@ -485,6 +510,7 @@ impl Server {
 
         // The application may count other work too: see `Serving::in_flight`.
         self.in_flight.idle().await;
+        self.upgrades.closed_or_quiet().await;
     }
 }
 
@@ -519,11 +545,32 @@ impl Serving {
     /// finishes and deregisters. A gRPC stream that has sent nothing for 3 s ends with
     /// `UNAVAILABLE`, and such a stream of server-sent events ends too. Connections that last longer
     /// than the grace time continue in the background until the process ends.
+    ///
+    /// Only the application can close a WebSocket: see [`Draining`]. The drain waits for those that
+    /// carry data, and is not `finished` while any is open.
     pub async fn drain(self) -> Drained {
         let Self { server, registered } = self;
         server.probes.flight.leave();
         let drain = server.drain;
-        registered.drain_with(drain, server.finish_in_time()).await
+        let upgrades = server.upgrades.clone();
+        let drained = registered.drain_with(drain, server.finish_in_time()).await;
+        with_upgrades(drained, &upgrades)
+    }
+}
+
+/// Corrects the result of a drain that has left upgraded connections open.
+fn with_upgrades(drained: Drained, upgrades: &Upgrades) -> Drained {
+    let open = upgrades.count();
+    if open > 0 {
+        tracing::warn!(
+            open,
+            hint = "let their handlers close them at `callboard::axum::Draining::begun`",
+            "WebSockets or other upgraded connections are still open after the drain"
+        );
+    }
+    Drained {
+        finished: drained.finished && open == 0,
+        ..drained
     }
 }
 

@@ -1,0 +1,173 @@
+//! Follows the upgraded connections of a server, such as WebSockets, so that a drain waits for them.
+//!
+//! hyper hands such a connection to the application and forgets it. So the listener wraps each
+//! socket, and sees it close.
+
+use std::collections::HashSet;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll};
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use axum::serve::Listener;
+use http::{Method, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
+
+use crate::registration::QUIET_AFTER;
+
+/// The upgraded connections of one server. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct Upgrades(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// By the address of their clients.
+    open: watch::Sender<HashSet<SocketAddr>>,
+    /// Whether any connection has carried data since the drain last looked.
+    has_moved: AtomicBool,
+}
+
+impl Upgrades {
+    /// A middleware that notes each upgrade. HTTP/2 upgrades a stream by `CONNECT`.
+    pub(super) async fn note(State(this): State<Self>, request: Request, next: Next) -> Response {
+        let client = request
+            .extensions()
+            .get::<ConnectInfo<SocketAddr>>()
+            .copied();
+        let is_connect = request.method() == Method::CONNECT;
+
+        let response = next.run(request).await;
+        let status = response.status();
+        if let Some(ConnectInfo(client)) = client
+            && (status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()))
+        {
+            this.0.open.send_if_modified(|open| open.insert(client));
+        }
+        response
+    }
+
+    /// Returns the number of those that are open.
+    pub(super) fn count(&self) -> usize {
+        self.0.open.borrow().len()
+    }
+
+    /// Waits until all are closed, or none has carried data for a while.
+    pub(super) async fn closed_or_quiet(&self) {
+        let mut open = self.0.open.subscribe();
+        loop {
+            self.0.has_moved.store(false, Relaxed);
+            let closed = tokio::time::timeout(QUIET_AFTER, open.wait_for(HashSet::is_empty));
+            if closed.await.is_ok() || !self.0.has_moved.load(Relaxed) {
+                return;
+            }
+        }
+    }
+
+    /// Wraps a listener, so that the end of its connections is seen.
+    pub(super) fn follow<L>(&self, listener: L) -> FollowedListener<L> {
+        FollowedListener {
+            listener,
+            upgrades: self.clone(),
+        }
+    }
+}
+
+/// A listener whose connections tell [`Upgrades`] when they carry data, and when they end.
+pub(super) struct FollowedListener<L> {
+    listener: L,
+    upgrades: Upgrades,
+}
+
+/// A connection of a [`FollowedListener`].
+pub(super) struct Followed<S> {
+    pub(super) stream: S,
+    client: SocketAddr,
+    upgrades: Upgrades,
+}
+
+impl<L: Listener<Addr = SocketAddr>> Listener for FollowedListener<L> {
+    type Io = Followed<L::Io>;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
+        let (stream, client) = self.listener.accept().await;
+        let followed = Followed {
+            stream,
+            client,
+            upgrades: self.upgrades.clone(),
+        };
+        (followed, client)
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+impl<S> Followed<S> {
+    #[inline]
+    fn note_progress<T>(&self, polled: Poll<T>) -> Poll<T> {
+        // All threads share the flag, so it is written only when it changes.
+        let has_moved = &self.upgrades.0.has_moved;
+        if polled.is_ready() && !has_moved.load(Relaxed) {
+            has_moved.store(true, Relaxed);
+        }
+        polled
+    }
+}
+
+impl<S> Drop for Followed<S> {
+    fn drop(&mut self) {
+        let open = &self.upgrades.0.open;
+        open.send_if_modified(|open| open.remove(&self.client));
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Followed<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
+        self.note_progress(polled)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Followed<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.note_progress(polled)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.note_progress(polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
