@@ -1,8 +1,8 @@
 //! Connects to an endpoint that is registered with a host name: keeps its addresses current, and
 //! tries them in turn.
 //!
-//! A name is looked up by the first call after its TTL, so an idle caller sends no queries. If the
-//! lookup fails, the last addresses stay.
+//! A name is looked up by the first call after its TTL, so an idle caller sends no queries. The lookup
+//! runs in the background, however long the system takes. If it fails, the last addresses stay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +22,11 @@ use crate::snapshot::Member;
 /// unknown.
 const TTL_MIN: Duration = Duration::from_secs(1);
 /// The longest, so that a mistaken TTL does not need a restart.
+#[cfg(feature = "dns")]
 const TTL_MAX: Duration = Duration::from_secs(60);
-/// How long calls wait for a lookup before they use expired addresses.
+/// How long calls wait for a lookup before they use addresses whose TTL is over.
 const REFRESH_WAIT: Duration = Duration::from_millis(250);
-/// After this time a lookup is lost: its runtime has ended or stands still.
+/// After this time a lookup is lost: its runtime stands still.
 const LOOKUP_LOST: Duration = LOOKUP_TIMEOUT.saturating_add(TTL_MIN);
 /// An attempt ends after so many silent addresses. Each takes a whole connect timeout.
 const TIMEOUTS_MAX: u32 = 2;
@@ -60,7 +61,7 @@ impl TriedAddresses {
         let mut timeouts = 0;
         let mut first_error = None;
         while timeouts < TIMEOUTS_MAX
-            && let Some(picked) = self.pick(&name, &unreachable)
+            && let Some(picked) = self.pick_or_wait(&name, &unreachable).await
         {
             let address = Arc::clone(picked.member());
             *chosen = Some(Box::new(picked));
@@ -85,6 +86,21 @@ impl TriedAddresses {
         Err(first_error.unwrap_or_else(|| unresolved(&name, endpoint)))
     }
 
+    /// If no known address takes connections, the name may have moved: waits for a running lookup.
+    async fn pick_or_wait(
+        &self,
+        name: &HostName,
+        unreachable: &[EndpointKey],
+    ) -> Option<PickGuard> {
+        if let Some(picked) = self.pick(name, unreachable) {
+            return Some(picked);
+        }
+
+        let lookup = name.lookup.lock().clone().filter(|it| it.error.is_none())?;
+        _ = timeout_at(lookup.begun + LOOKUP_LOST, lookup.ended.cancelled()).await;
+        self.pick(name, unreachable)
+    }
+
     fn pick(&self, name: &HostName, unreachable: &[EndpointKey]) -> Option<PickGuard> {
         let mut tried = self.tried.lock();
         let picked = name.pick(&tried, unreachable, self.expected)?;
@@ -98,10 +114,11 @@ async fn refresh(name: &Arc<HostName>, endpoint: &Arc<Member>) {
     let lookup = current_lookup(name, endpoint);
     let wait = if !name.has_addresses() {
         LOOKUP_LOST
-    } else if lookup.error.is_none() {
+    } else if lookup.has_ttl && lookup.error.is_none() {
         REFRESH_WAIT
     } else {
-        // An outage of the DNS must not slow the calls down.
+        // Without a TTL, a quiet caller would wait at every call. Nor may an outage of the DNS slow
+        // the calls down.
         return;
     };
 
@@ -116,49 +133,96 @@ fn current_lookup(name: &Arc<HostName>, endpoint: &Arc<Member>) -> Lookup {
         return lookup.clone();
     }
 
+    let earlier = latest.take();
     let lookup = Lookup {
         begun: now,
         ended: CancellationToken::new(),
         expires: now + LOOKUP_LOST,
-        error: latest.take().and_then(|earlier| earlier.error),
+        has_ttl: earlier.as_ref().is_some_and(|earlier| earlier.has_ttl),
+        error: earlier.and_then(|earlier| earlier.error),
     };
+
     // A task of its own, because other calls wait for it too.
-    tokio::spawn(look_up(
-        Arc::clone(name),
-        Arc::clone(endpoint),
-        lookup.clone(),
-    ));
-    latest.insert(lookup).clone()
+    let running = RunningLookup {
+        name: Arc::clone(name),
+        begun: now,
+    };
+    let started = latest.insert(lookup).clone();
+    // A runtime that is shutting down drops the task at once, which takes the lock.
+    drop(latest);
+    tokio::spawn(running.run(Arc::clone(endpoint)));
+    started
 }
 
-async fn look_up(name: Arc<HostName>, member: Arc<Member>, mut lookup: Lookup) {
-    let _ends = lookup.ended.clone().drop_guard();
-    let host = member.endpoint().host();
-    let resolved = Resolver::System
-        .resolve(host, member.endpoint().port())
-        .await;
+/// The task of a lookup. When it is dropped, also with its runtime, the calls stop waiting.
+struct RunningLookup {
+    name: Arc<HostName>,
+    begun: Instant,
+}
 
-    let mut latest = name.lookup.lock();
-    let ttl = match resolved {
-        Ok(resolved) => {
+impl RunningLookup {
+    async fn run(self, member: Arc<Member>) {
+        let host = member.endpoint().host();
+        let addresses = match Resolver::System
+            .resolve(host, member.endpoint().port())
+            .await
+        {
+            Ok(addresses) => addresses,
+            Err(error) => return self.note_failure(host, &error),
+        };
+
+        self.update(|lookup| {
             if lookup.error.take().is_some() {
                 info!(host, "the host name resolves again");
             }
-            name.set_addresses(resolved.addresses);
-            resolved.ttl.clamp(TTL_MIN, TTL_MAX)
+            self.name.set_addresses(&addresses);
+            end(lookup);
+        });
+
+        // No call waits for this.
+        #[cfg(feature = "dns")]
+        {
+            let ttl = Resolver::System.ttl(host, &addresses).await;
+            self.update(|lookup| {
+                lookup.has_ttl = ttl.is_some();
+                if let Some(ttl) = ttl {
+                    lookup.expires = Instant::now() + ttl.clamp(TTL_MIN, TTL_MAX);
+                }
+            });
         }
-        Err(error) => {
+    }
+
+    fn note_failure(&self, host: &str, error: &std::io::Error) {
+        self.update(|lookup| {
             // Without addresses, the calls fail with this error.
-            if lookup.error.is_none() && name.has_addresses() {
+            if lookup.error.is_none() && self.name.has_addresses() {
                 warn!(host, %error, "could not resolve the host name; keeping its last addresses");
             }
             lookup.error = Some(error.to_string().into());
-            TTL_MIN
-        }
-    };
+        });
+    }
 
-    lookup.expires = Instant::now() + ttl;
-    *latest = Some(lookup);
+    /// Changes this lookup, unless a later one has taken its place.
+    fn update(&self, change: impl FnOnce(&mut Lookup)) {
+        let mut latest = self.name.lookup.lock();
+        if let Some(lookup) = latest.as_mut().filter(|it| it.begun == self.begun) {
+            change(lookup);
+        }
+    }
+}
+
+impl Drop for RunningLookup {
+    fn drop(&mut self) {
+        self.update(end);
+    }
+}
+
+/// Wakes the calls that wait for a lookup, and lets the next one begin after the shortest time.
+fn end(lookup: &mut Lookup) {
+    if !lookup.ended.is_cancelled() {
+        lookup.expires = Instant::now() + TTL_MIN;
+        lookup.ended.cancel();
+    }
 }
 
 /// An address that takes no connection may have been replaced before the end of its TTL.

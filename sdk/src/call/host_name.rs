@@ -29,6 +29,8 @@ pub(super) struct Lookup {
     pub(super) ended: CancellationToken,
     /// From when a call starts the next one.
     pub(super) expires: Instant,
+    /// Whether the known addresses had a TTL, after which they are no longer valid.
+    pub(super) has_ttl: bool,
     /// Why the last one that ended has failed.
     pub(super) error: Option<Arc<str>>,
 }
@@ -49,8 +51,8 @@ impl HostName {
     }
 
     /// Replaces the addresses. Those that stay keep their statistics and connections.
-    pub(super) fn set_addresses(&self, addresses: Vec<SocketAddr>) {
-        let rows = addresses.into_iter().map(Endpoint::of_address);
+    pub(super) fn set_addresses(&self, addresses: &[SocketAddr]) {
+        let rows = addresses.iter().copied().map(Endpoint::of_address);
         let next = self.addresses.snapshot().next(rows, 1);
         self.addresses.publish(Arc::new(next));
     }

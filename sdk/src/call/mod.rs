@@ -84,6 +84,8 @@ pub use limiter::{Limiter, Permit};
 pub use load_shed::{LoadShed, LoadShedLayer};
 pub(crate) use mesh_access::{MeshAccess, PlaintextCall};
 pub use plan::HashKey;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) use plan::with_time_to_resolve;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
 #[doc(hidden)]

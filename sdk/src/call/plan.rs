@@ -79,6 +79,20 @@ pub(crate) struct CallTarget<'a> {
     pub(crate) connect_timeout: Duration,
 }
 
+/// Returns the time for opening a connection where another library resolves the endpoint's name. The
+/// system needs 5 s for each silent name server, of which this allows two.
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) fn with_time_to_resolve(
+    connect_timeout: Duration,
+    endpoint: &crate::endpoint::Endpoint,
+) -> Duration {
+    if endpoint.has_host_name() {
+        connect_timeout.saturating_add(Duration::from_secs(10))
+    } else {
+        connect_timeout
+    }
+}
+
 /// The decisions that hold for all attempts of a call.
 pub(crate) struct CallPlan<'a> {
     pub(super) destination: &'a Destination,

@@ -1,9 +1,9 @@
 //! DNS: the addresses of a host, and the endpoints behind SRV records.
 //!
-//! With the feature `dns`, hickory queries the system's DNS servers or a given one, and knows SRV
-//! records and TTLs; only this file uses it. Without the feature, `getaddrinfo` resolves hosts.
-//! Nothing is cached here. Used for the registry's servers, for endpoints with a host name, and by
-//! `watch` while no server responds.
+//! `getaddrinfo` decides which addresses a host has, as it does for every other program. With the
+//! feature `dns`, hickory adds their TTL and SRV records, and can ask a given server; only this file
+//! uses it. Nothing is cached here. Used for the registry's servers, for endpoints with a host name,
+//! and by `watch` while no server responds.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,40 +12,46 @@ use std::time::Duration;
 #[cfg(feature = "dns")]
 use crate::endpoint::Endpoint;
 
-/// Timeout of a lookup, including lookups that follow from it.
-pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time a lookup by the system is given up. Its own limits are usually lower: it waits
+/// 5 s for each silent name server, twice.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of a lookup by hickory, including lookups that follow from it.
+#[cfg(feature = "dns")]
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Resolves names.
 #[derive(Clone, Debug)]
 pub(crate) enum Resolver {
-    /// Asks the system's DNS servers, and `getaddrinfo` for the hosts file and what they do not know.
+    /// Asks the system.
     System,
-    /// Asks only `getaddrinfo`, as the dialer does for an unresolved name.
-    OfDialer,
     /// Asks this DNS server.
     #[cfg(feature = "dns")]
     At(SocketAddr),
 }
 
-/// The addresses of a host.
-pub(crate) struct Resolved {
-    /// At least one, without duplicates, IPv4 first.
-    pub(crate) addresses: Vec<SocketAddr>,
-    /// Zero if it is unknown.
-    pub(crate) ttl: Duration,
-}
-
 impl Resolver {
-    /// Returns the addresses of a host.
+    /// Returns the addresses of a host: at least one, without duplicates, IPv4 first.
     ///
     /// # Errors
     /// When there is none, or no server responded in time.
-    pub(crate) async fn resolve(&self, host: &str, port: u16) -> io::Result<Resolved> {
-        let mut found = in_time(Box::pin(self.look_up(host, port))).await?;
+    pub(crate) async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        let mut found: Vec<SocketAddr> = match self {
+            Self::System => in_time(LOOKUP_TIMEOUT, tokio::net::lookup_host((host, port)))
+                .await?
+                .collect(),
+            #[cfg(feature = "dns")]
+            Self::At(_) => {
+                let lookup = Box::pin(hickory::addresses(self, host));
+                let (ips, _ttl) = in_time(QUERY_TIMEOUT, lookup).await?;
+                ips.into_iter()
+                    .map(|ip| SocketAddr::new(ip, port))
+                    .collect()
+            }
+        };
 
-        found.addresses.sort_unstable();
-        found.addresses.dedup();
-        if found.addresses.is_empty() {
+        found.sort_unstable();
+        found.dedup();
+        if found.is_empty() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 format!("{host} has no address"),
@@ -54,23 +60,18 @@ impl Resolver {
         Ok(found)
     }
 
-    async fn look_up(&self, host: &str, port: u16) -> io::Result<Resolved> {
-        #[cfg(feature = "dns")]
-        match self {
-            Self::At(_) => return hickory::addresses(self, host, port).await,
-            // The system may have further sources, such as mDNS. Its error is the one to report.
-            Self::System if !hickory::is_in_hosts_file(host) => {
-                if let Ok(resolved) = hickory::addresses(self, host, port).await {
-                    return Ok(resolved);
-                }
-            }
-            Self::System | Self::OfDialer => {}
+    /// Returns for how long the addresses of a host are valid, which the system does not tell. None
+    /// unless the DNS gives one of these addresses too.
+    #[cfg(feature = "dns")]
+    pub(crate) async fn ttl(&self, host: &str, addresses: &[SocketAddr]) -> Option<Duration> {
+        if hickory::is_in_hosts_file(host) {
+            return None;
         }
 
-        Ok(Resolved {
-            addresses: tokio::net::lookup_host((host, port)).await?.collect(),
-            ttl: Duration::ZERO,
-        })
+        let lookup = Box::pin(hickory::addresses(self, host));
+        let (ips, ttl) = in_time(QUERY_TIMEOUT, lookup).await.ok()?;
+        let is_same_name = addresses.iter().any(|address| ips.contains(&address.ip()));
+        is_same_name.then_some(ttl)
     }
 
     /// Returns the endpoints of a name's SRV records with the best priority, each by its first
@@ -81,14 +82,14 @@ impl Resolver {
     #[cfg(feature = "dns")]
     pub(crate) async fn endpoints(&self, name: &str) -> io::Result<Vec<Endpoint>> {
         let resolver = Box::new(hickory::build(self)?);
-        in_time(Box::pin(hickory::endpoints(&resolver, name))).await
+        in_time(QUERY_TIMEOUT, Box::pin(hickory::endpoints(&resolver, name))).await
     }
 }
 
-async fn in_time<T>(lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let result = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await;
+async fn in_time<T>(limit: Duration, lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let result = tokio::time::timeout(limit, lookup).await;
     result.map_err(|_elapsed| {
-        let reason = format!("no response from the DNS within {LOOKUP_TIMEOUT:?}");
+        let reason = format!("no response from the DNS within {limit:?}");
         io::Error::new(io::ErrorKind::TimedOut, reason)
     })?
 }
@@ -100,15 +101,17 @@ mod hickory {
     use std::collections::HashMap;
     use std::io;
     use std::net::{IpAddr, SocketAddr};
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
-    use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
+    use hickory_resolver::config::{
+        ConnectionConfig, NameServerConfig, ResolverConfig, ServerOrderingStrategy,
+    };
     use hickory_resolver::net::runtime::TokioRuntimeProvider;
     use hickory_resolver::proto::op::Query;
     use hickory_resolver::proto::rr::{Name, RData, RecordType};
     use hickory_resolver::{Hosts, TokioResolver};
 
-    use super::{LOOKUP_TIMEOUT, Resolved, Resolver};
+    use super::{QUERY_TIMEOUT, Resolver};
     use crate::endpoint::Endpoint;
 
     /// Builds a resolver for one lookup, so that changes of the system's files take effect.
@@ -117,16 +120,18 @@ mod hickory {
             Resolver::At(server) => {
                 TokioResolver::builder_with_config(only(*server), TokioRuntimeProvider::default())
             }
-            Resolver::System | Resolver::OfDialer => {
-                TokioResolver::builder_tokio().map_err(io::Error::other)?
-            }
+            Resolver::System => TokioResolver::builder_tokio().map_err(io::Error::other)?,
         };
 
         // Some servers never respond to AAAA. This leaves time to return the A records.
         let options = builder.options_mut();
-        options.timeout = LOOKUP_TIMEOUT * 3 / 4;
+        options.timeout = QUERY_TIMEOUT * 3 / 4;
         options.attempts = 0;
         options.cache_size = 0;
+
+        // As the system does. A later server may be a public one, which must not see private names.
+        options.server_ordering_strategy = ServerOrderingStrategy::UserProvidedOrder;
+        options.num_concurrent_reqs = 1;
         builder.build().map_err(io::Error::other)
     }
 
@@ -152,21 +157,19 @@ mod hickory {
         ResolverConfig::from_name_servers(vec![server])
     }
 
+    /// Returns the addresses of a host, and their TTL.
     pub(super) async fn addresses(
         source: &Resolver,
         host: &str,
-        port: u16,
-    ) -> io::Result<Resolved> {
+    ) -> io::Result<(Vec<IpAddr>, Duration)> {
         let found = build(source)?
             .lookup_ip(host)
             .await
             .map_err(io::Error::other)?;
-        Ok(Resolved {
-            addresses: found.iter().map(|ip| SocketAddr::new(ip, port)).collect(),
-            ttl: found
-                .valid_until()
-                .saturating_duration_since(Instant::now()),
-        })
+        let ttl = found
+            .valid_until()
+            .saturating_duration_since(Instant::now());
+        Ok((found.iter().collect(), ttl))
     }
 
     /// Discovers a service by DNS, as a fallback while the registry is unreachable. Returns an

@@ -2,26 +2,30 @@
 //! protocols.
 //!
 //! A name stands for all its addresses. It is resolved before the first request, again after a
-//! failure, and periodically before a blocking query. If resolving fails, the known addresses stay.
+//! failure, and periodically before a blocking query. A slow lookup goes on in the background, and a
+//! later request takes its result. If resolving fails, the known addresses stay.
 //! IP addresses and in-memory pipes are never resolved. `server_ranking` orders the servers,
 //! `failover` sends requests.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 
 use super::http2_detection::{ServerProtocol, StreamSlots};
 use super::server_ranking::ServerRanking;
-use crate::net::{Address, Resolver};
+use crate::net::{Address, LOOKUP_TIMEOUT, Resolver};
 
 /// Minimum age of the addresses before names are resolved again: after a failure, and otherwise.
 const RESOLVE_AFTER_FAILURE: Duration = Duration::from_secs(2);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
+/// How long requests wait for a lookup before they use the known addresses.
+const RESOLVE_WAIT: Duration = Duration::from_secs(1);
 
 /// When names are resolved again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,9 +98,20 @@ impl fmt::Display for Server {
 pub(super) struct Servers {
     addresses: Vec<Address>,
     resolver: Option<Resolver>,
-    resolving: tokio::sync::Mutex<()>,
+    resolving: tokio::sync::Mutex<Option<Lookups>>,
     state: Mutex<State>,
 }
+
+/// The running lookups of all names.
+#[derive(Debug)]
+struct Lookups {
+    begun: Instant,
+    /// Returns a result for each configured address, in their order.
+    task: JoinHandle<Vec<Sockets>>,
+}
+
+/// The socket addresses of the servers behind one configured address. A Unix socket has one `None`.
+type Sockets = io::Result<Vec<Option<SocketAddr>>>;
 
 #[derive(Debug)]
 struct State {
@@ -106,6 +121,8 @@ struct State {
     resolved_at: Option<Instant>,
     /// Whether a server has failed, or had no leader, since the names were resolved.
     has_failure: bool,
+    /// Whether the result of a lookup has yet to be taken.
+    is_resolving: bool,
 }
 
 impl Servers {
@@ -117,6 +134,7 @@ impl Servers {
             last_id: 0,
             resolved_at: None,
             has_failure: false,
+            is_resolving: false,
         };
 
         // Until it is resolved, a name counts as one server.
@@ -147,62 +165,34 @@ impl Servers {
         }
 
         // Another task may have resolved the names while this one waited for the lock.
-        let _one_at_a_time = self.resolving.lock().await;
+        let mut running = self.resolving.lock().await;
         if !self.state.lock().is_due(Instant::now(), refresh) {
             return false;
         }
+        self.state.lock().is_resolving = true;
+        let lookups = running.get_or_insert_with(|| Lookups {
+            begun: Instant::now(),
+            task: tokio::spawn(look_up_all(resolver.clone(), self.addresses.clone())),
+        });
 
-        let mut list = Vec::new();
-        for address in &self.addresses {
-            let sockets = self.sockets_of(address, resolver).await;
-            list.extend(sockets.into_iter().map(|socket| (address.clone(), socket)));
-        }
-
-        let mut state = self.state.lock();
-        state.replace(list);
-        state.resolved_at = Some(Instant::now());
-        state.has_failure = false;
-        true
-    }
-
-    /// Resolves one configured address of the registry to the socket addresses of its servers. A
-    /// Unix socket has no such address, and gives one `None`. If DNS fails, returns the addresses
-    /// that are already known, so that an outage of DNS removes no server.
-    async fn sockets_of(&self, address: &Address, resolver: &Resolver) -> Vec<Option<SocketAddr>> {
-        if address.is_unix() {
-            return vec![None];
-        }
-
-        let resolved = match (address.socket(), address.authority().rsplit_once(':')) {
-            (None, Some((host, port))) => {
-                let port = port.parse().unwrap_or_default();
-                let resolved = resolver.resolve(host, port).await;
-                resolved.map(|resolved| resolved.addresses)
-            }
-            // An IP address needs no lookup.
-            (socket, _) => Ok(socket.into_iter().collect()),
+        // The task ends within its timeout, unless its runtime stands still.
+        let lost_at = lookups.begun + LOOKUP_TIMEOUT + RESOLVE_WAIT;
+        let wait_until = if self.state.lock().has_address() {
+            lookups.begun + RESOLVE_WAIT
+        } else {
+            lost_at
         };
-
-        match resolved {
-            Ok(sockets) => {
-                debug!(server = address.authority(), addresses = ?sockets, "resolved server name");
-                sockets.into_iter().map(Some).collect()
-            }
-            Err(error) => {
-                warn!(
-                    server = address.authority(),
-                    error = %error,
-                    "could not resolve server name; keeping the known addresses"
-                );
-                let state = self.state.lock();
-                state
-                    .servers
-                    .iter()
-                    .filter(|server| server.address == *address)
-                    .map(|server| server.socket)
-                    .collect()
-            }
+        let ended = timeout_at(wait_until, &mut lookups.task).await;
+        if ended.is_ok() || Instant::now() >= lost_at {
+            *running = None;
         }
+
+        // If the task was lost with its runtime, the next request starts another one.
+        let Ok(Ok(results)) = ended else {
+            return false;
+        };
+        self.state.lock().take_over(&self.addresses, results);
+        true
     }
 
     /// Returns the address at which a server would be dialed now; none for a Unix socket or a pipe.
@@ -216,9 +206,8 @@ impl Servers {
 
         // If this lookup fails, the request fails in the same way and reports the cause.
         let (host, port) = server.address.authority().rsplit_once(':')?;
-        let resolver = Resolver::OfDialer;
-        let resolved = resolver.resolve(host, port.parse().ok()?).await.ok()?;
-        resolved.addresses.first().copied()
+        let resolved = Resolver::System.resolve(host, port.parse().ok()?).await;
+        resolved.ok()?.first().copied()
     }
 
     /// Returns all servers in the order in which they are tried.
@@ -294,14 +283,71 @@ impl Servers {
     }
 }
 
+/// Resolves the configured addresses, all at once.
+async fn look_up_all(resolver: Resolver, addresses: Vec<Address>) -> Vec<Sockets> {
+    let mut lookups = JoinSet::new();
+    for (position, address) in addresses.into_iter().enumerate() {
+        let resolver = resolver.clone();
+        lookups.spawn(async move { (position, look_up(&resolver, &address).await) });
+    }
+
+    let mut results = lookups.join_all().await;
+    results.sort_by_key(|(position, _)| *position);
+    results.into_iter().map(|(_, sockets)| sockets).collect()
+}
+
+async fn look_up(resolver: &Resolver, address: &Address) -> Sockets {
+    match (address.socket(), address.authority().rsplit_once(':')) {
+        (None, Some((host, port))) if !address.is_unix() => {
+            let sockets = resolver
+                .resolve(host, port.parse().unwrap_or_default())
+                .await?;
+            debug!(server = address.authority(), addresses = ?sockets, "resolved server name");
+            Ok(sockets.into_iter().map(Some).collect())
+        }
+        // An IP address and a Unix socket need no lookup.
+        (socket, _) => Ok(vec![socket]),
+    }
+}
+
 impl State {
+    /// Returns whether any server can be dialed without a lookup.
+    fn has_address(&self) -> bool {
+        let mut servers = self.servers.iter();
+        servers.any(|server| server.socket.is_some() || server.address.is_unix())
+    }
+
+    /// Takes over the results of the lookups. A name whose lookup has failed keeps its known
+    /// addresses, so that an outage of DNS removes no server.
+    fn take_over(&mut self, addresses: &[Address], results: Vec<Sockets>) {
+        let mut list = Vec::new();
+        for (address, result) in addresses.iter().zip(results) {
+            let sockets = result.unwrap_or_else(|error| {
+                warn!(
+                    server = address.authority(),
+                    error = %error,
+                    "could not resolve server name; keeping the known addresses"
+                );
+                let known = self.servers.iter().filter(|it| it.address == *address);
+                known.map(|server| server.socket).collect()
+            });
+            list.extend(sockets.into_iter().map(|socket| (address.clone(), socket)));
+        }
+
+        self.replace(list);
+        self.resolved_at = Some(Instant::now());
+        self.has_failure = false;
+        self.is_resolving = false;
+    }
+
     /// Returns whether the names have to be resolved.
     fn is_due(&self, now: Instant, refresh: Refresh) -> bool {
         let Some(resolved_at) = self.resolved_at else {
             return true;
         };
         let age = now.saturating_duration_since(resolved_at);
-        (self.has_failure && age >= RESOLVE_AFTER_FAILURE)
+        self.is_resolving
+            || (self.has_failure && age >= RESOLVE_AFTER_FAILURE)
             || (refresh == Refresh::Periodic && age >= RESOLVE_INTERVAL)
     }
 

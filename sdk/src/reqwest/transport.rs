@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::HOST;
-use http::{Extensions, Method};
+use http::header::{CONNECTION, HOST};
+use http::{Extensions, HeaderValue, Method};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::MapErr;
@@ -16,7 +16,7 @@ use reqwest_middleware::{Error, Next};
 use super::progress::{Progress, Stage, observe};
 use super::proxy::Proxies;
 use super::redirect::{self, REDIRECTS_MAX};
-use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport};
+use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport, with_time_to_resolve};
 use crate::error::Cause;
 use crate::load;
 use crate::net::{Bounds, ConnectError, Protocol, Upload};
@@ -39,6 +39,9 @@ pub(super) struct Sender<'a> {
 pub(super) struct Lease {
     url: Url,
     connect_timeout: Option<Duration>,
+    /// Whether the last call to the endpoint's host name has failed. reqwest resolves a name only for
+    /// a new connection, and the name may have moved.
+    is_last_request: bool,
 }
 
 type ResponseBody = MapErr<Body, fn(reqwest::Error) -> Cause>;
@@ -65,9 +68,13 @@ impl Transport<Body> for Sender<'_> {
                 authority: authority.to_owned(),
                 source: io::Error::new(io::ErrorKind::InvalidInput, error),
             })?;
+        let timeout = bounds.connect_timeout.filter(|_| self.proxies.is_some());
         Ok(Lease {
             url,
-            connect_timeout: bounds.connect_timeout.filter(|_| self.proxies.is_some()),
+            connect_timeout: timeout
+                .map(|timeout| with_time_to_resolve(timeout, member.endpoint())),
+            is_last_request: member.endpoint().has_host_name()
+                && member.stats().failures_in_row() > 0,
         })
     }
 
@@ -94,6 +101,11 @@ impl Transport<Body> for Sender<'_> {
         // Without the header, reqwest sends the endpoint's address instead of the service name.
         if self.host_from_url {
             request.headers_mut().remove(HOST);
+        }
+        if lease.is_last_request {
+            // A request for an upgrade has this header already.
+            let close = HeaderValue::from_static("close");
+            request.headers_mut().entry(CONNECTION).or_insert(close);
         }
 
         // Pass a body that is in memory as bytes, because reqwest cannot clone a request with a

@@ -24,7 +24,7 @@ use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::call::{
     AttemptLog, CallPlan, CallTarget, Deadline, Destination, Fault, HttpSettings, OpenAttempt,
-    PlaintextCall, Subject, TimeLimits, record_response,
+    PlaintextCall, Subject, TimeLimits, record_response, with_time_to_resolve,
 };
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
@@ -230,7 +230,10 @@ where
 {
     /// Returns the service of an endpoint, and builds it if necessary.
     async fn service_of(&mut self, snapshot: &Snapshot, member: &Member) -> Result<S, Cause> {
-        if let Some(service) = self.cached(snapshot, member) {
+        // A host name may have moved, which only a new connection finds out.
+        let may_have_moved =
+            member.endpoint().has_host_name() && member.stats().failures_in_row() > 0;
+        if !may_have_moved && let Some(service) = self.cached(snapshot, member) {
             return Ok(service);
         }
 
@@ -276,6 +279,7 @@ where
     where
         S: Service<R, Error: Into<Cause>>,
     {
+        let timeout = with_time_to_resolve(timeout, member.endpoint());
         // Without a limit no timer is needed, and so no tokio runtime.
         let limit = (timeout < Duration::MAX).then(|| Deadline::after(timeout));
         let made = Deadline::within(limit, self.service_of(&snapshot, &member)).await;
