@@ -244,7 +244,10 @@ impl<'a> AttemptLog<'a> {
 
         loop {
             // The error is not needed: `take_error` describes why no endpoint was available.
-            let request = self.plan.pick_request.without(&self.tried);
+            let mut request = self.plan.pick_request.without(&self.tried);
+            if self.may_be_in_dead_zone() {
+                request = request.prefer_other_zone();
+            }
             let Ok(picked) = self.target.balancer.pick(&request) else {
                 // The target may have lost its last endpoint since the rules chose it.
                 let is_first_pick = self.begun == 0 && self.failed.is_empty();
@@ -262,6 +265,14 @@ impl<'a> AttemptLog<'a> {
             self.record(picked.key(), attempt);
             picked.release();
         }
+    }
+
+    /// Returns whether the last attempt could not connect, and was the second such one or the last but
+    /// one. A large zone that is gone would otherwise take all attempts.
+    fn may_be_in_dead_zone(&self) -> bool {
+        self.reason == Reason::Connect
+            && (self.unsent >= 2
+                || !self.allows_another_after(self.attempts() + 1, self.unsent + 1))
     }
 
     /// Moves a call to another subset or to a failover, and picks an endpoint there.
