@@ -1,5 +1,5 @@
 //! Service registration, discovery and client-side load balancing.
-#![doc = include_str!("../README.md")]
+#![doc = include_str!(concat!(env!("OUT_DIR"), "/", "README.md"))]
 //!
 //! # Where to go next
 //!
@@ -10,6 +10,7 @@
 //! | register an instance, and drain it | [`Client::register`] | [`guide::registration`] |
 //! | call a service over HTTP | [`Client::service`] | [`call::guide`]: retries and deadlines |
 //! | connect to a database, or over other TCP | [`Client::connect`] | [`guide::calls`] |
+//! | use subscriptions, WebSockets or long polls | | [`guide::streams`] |
 //! | choose a policy, hash by key, prefer a zone | [`Client::service_with`] | [`balance::guide`] |
 //! | follow the instances of a service | [`Client::watch`] | [`guide::watches`] |
 //! | divide work among the instances | [`Client::watch`] | [`watch::Ownership`] |
@@ -24,22 +25,41 @@
 // Marks each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-#[doc = include_str!("../docs/guide.md")]
+/// Includes a page of the manual, with the links that `build.rs` has given it.
+macro_rules! page {
+    ($path:literal) => {
+        include_str!(concat!(env!("OUT_DIR"), "/", $path))
+    };
+}
+
+#[doc = page!("docs/guide.md")]
 pub mod guide {
-    #[doc = include_str!("../docs/migrate.md")]
+    #[doc = page!("docs/migrate.md")]
     pub mod migrate {}
 
-    #[doc = include_str!("../docs/registration.md")]
+    #[doc = page!("docs/registration.md")]
     pub mod registration {}
 
-    #[doc = include_str!("../docs/watches.md")]
+    #[doc = page!("docs/watches.md")]
     pub mod watches {}
 
-    #[doc = include_str!("../docs/calls.md")]
+    #[doc = page!("docs/calls.md")]
     pub mod calls {}
 
-    #[doc = include_str!("../docs/mutual-tls.md")]
+    #[doc = page!("docs/mutual-tls.md")]
     pub mod mutual_tls {}
+
+    #[doc = page!("docs/streams.md")]
+    pub mod streams {}
+
+    #[doc = page!("docs/failures.md")]
+    pub mod failures {}
+
+    #[doc = page!("docs/metrics.md")]
+    pub mod metrics {}
+
+    #[doc = page!("docs/summaries.md")]
+    pub mod summaries {}
 }
 
 #[cfg(feature = "axum")]

@@ -28,7 +28,7 @@
 //! second.finish(Outcome::Success);
 //! ```
 
-#[doc = include_str!("../../docs/balance.md")]
+#[doc = page!("docs/balance.md")]
 pub mod guide {}
 
 mod balancer;

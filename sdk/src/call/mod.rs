@@ -7,7 +7,7 @@
 //! [`HttpService`], [`Connector`] and the adapters all enter this path. Users of the SDK start with
 //! the [`guide`].
 
-#[doc = include_str!("../../docs/retry.md")]
+#[doc = page!("docs/retry.md")]
 pub mod guide {}
 
 mod addresses;

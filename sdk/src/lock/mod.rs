@@ -5,7 +5,7 @@
 //! several holders. The decisions are pure: `acquire`, `session_lease`, `read_failures` and
 //! `semaphore_slots`. For the guarantees and their limits see [`guide`].
 
-#[doc = include_str!("../../docs/locks.md")]
+#[doc = page!("docs/locks.md")]
 pub mod guide {}
 
 mod acquire;

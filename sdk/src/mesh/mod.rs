@@ -6,7 +6,7 @@
 //! authorizes the caller by its intentions (`rbac`; see [`guide`]). Works with every proxy that has
 //! a certificate of the same CA.
 
-#[doc = include_str!("../../docs/intentions.md")]
+#[doc = page!("docs/intentions.md")]
 pub mod guide {}
 
 mod accept;

@@ -1,5 +1,5 @@
 //! Limits the rate of the requests that an instance serves.
-#![doc = include_str!("../../docs/rate-limits.md")]
+#![doc = page!("docs/rate-limits.md")]
 
 mod follow;
 mod layer;

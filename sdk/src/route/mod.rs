@@ -5,7 +5,7 @@
 //! timeouts and retries. `call` watches the entries and applies the result. For users see
 //! [`guide`].
 
-#[doc = include_str!("../../docs/rules.md")]
+#[doc = page!("docs/rules.md")]
 pub mod guide {}
 
 mod branch;

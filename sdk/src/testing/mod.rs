@@ -7,8 +7,8 @@
 //! and `store` decide what a request does and are pure; `serve` waits and applies the faults. For
 //! its use see [`guide`].
 
-#[doc = include_str!("../../docs/testing.md")]
-#[doc = include_str!("../../docs/test-registry.md")]
+#[doc = page!("docs/testing.md")]
+#[doc = page!("docs/test-registry.md")]
 pub mod guide {}
 
 mod fault;

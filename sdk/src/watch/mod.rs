@@ -7,7 +7,7 @@
 //! supplies endpoints until the registry responds. `query_loop` follows everything else, and
 //! [`WatchedValue`] keeps it live. `value_loop` is the task for the keys of an application.
 
-#[doc = include_str!("../../docs/settings.md")]
+#[doc = page!("docs/settings.md")]
 pub mod guide {}
 
 mod blocking_query;

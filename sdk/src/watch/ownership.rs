@@ -10,7 +10,7 @@ use crate::error::Error;
 
 /// Follows which instance of a service owns each key. [`Watch::ownership`] returns it.
 ///
-#[doc = include_str!("../../docs/shards.md")]
+#[doc = page!("docs/shards.md")]
 #[derive(Debug, Clone)]
 pub struct Ownership {
     watch: Watch,
