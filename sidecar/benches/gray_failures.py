@@ -19,6 +19,7 @@ from collections.abc import Callable
 PATIENCE = 0.5
 CHAIN_PATIENCE = 3
 CHAIN_TIMEOUT = 1
+NOTICED = 8  # Seconds in which the checks of every proxy notice a change.
 
 
 @dataclasses.dataclass
@@ -36,6 +37,8 @@ class Scenario:
     one_worker: bool = False
     chain: bool = False  # A second tier of instances and proxies stands before the instances.
     weight: int = 1  # Of the first instance.
+    streams: str = ""  # The path of 30 calls that stay open. Then the last instance starts.
+    deploys: bool = False  # After that, the first instance is restarted, and its streams move to the others.
 
 
 SCENARIOS = {
@@ -47,6 +50,11 @@ SCENARIOS = {
     "reset": Scenario("one instance closes the connection after reading a request", "close"),
     "bad-path": Scenario("every instance responds with 500 to half of the calls, by path; only the other calls count"),
     "weights": Scenario("no fault; the first instance has weight 3; the figure is its distance from its share, in points", weight=3),
+    "scaled": Scenario("three instances hold 30 subscriptions, and a fourth starts; the figure is its distance from its share, in points",
+                       instances=4, streams="/events"),
+    "polled": Scenario("the same with long polls", instances=4, streams="/poll"),
+    "deployed": Scenario("as scaled, and then the first instance is restarted; the figure is its distance from its share after that",
+                         instances=4, streams="/events", deploys=True),
     "fast-404": Scenario("one of three responds with 404 at once; the others take 300 ms", "404", instances=3, latency=300),
     "fast-429": Scenario("one instance responds with 429 at once", "429"),
     "no-body": Scenario("one instance sends the headers and never the body", "stall"),
@@ -88,6 +96,7 @@ class Instance:
         self.latency, self.weight, self.zone, self.one_worker = latency, weight, zone, one_worker
         self.fault, self.calls = "", 0
         self.busy_until = self.fails_until = 0.0
+        self.is_up, self.streams = True, set()
 
     def begin_fault(self, fault: str) -> None:
         self.fault = fault
@@ -113,8 +122,13 @@ class Instance:
             while True:
                 path = (await reader.readuntil(b"\r\n\r\n")).split(b" ")[1]
                 if path == b"/health":
-                    writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                    writer.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % (200 if self.is_up else 503))
                     continue
+                if path in (b"/events", b"/poll"):
+                    if path == b"/events":
+                        writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n")
+                    self.streams.add(writer)
+                    return await reader.read()
                 self.calls += 1
                 if self.fault == "stall":
                     writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n")
@@ -132,6 +146,7 @@ class Instance:
         except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
             pass
         finally:
+            self.streams.discard(writer)
             writer.close()
 
 
@@ -156,12 +171,17 @@ class Caller:
     zone: str
     port: int
     directory: str
+    peers_count: bool
 
     def peer_timeout(self) -> float:
         """Returns the time after which a call is bad, within the patience of its caller. Without a fault a timeout only does harm."""
         if self.scenario.chain:
             return CHAIN_TIMEOUT
         return min(10 * self.instances[0].latency, 0.8 * PATIENCE) if self.scenario.fault else 60
+
+    def peer_takes_turns(self) -> bool:
+        """Round robin is the best setting of the peers wherever the figure is a share."""
+        return self.scenario.weight != 1 or (bool(self.scenario.streams) and not self.peers_count)
 
     def write(self, suffix: str, text: str) -> str:
         with open("%s/%d.%s" % (self.directory, self.port, suffix), "w") as file:
@@ -173,7 +193,9 @@ def sidecar(args: argparse.Namespace, caller: Caller) -> list[str]:
     name = "web-%s-%d" % (os.path.basename(caller.directory).replace("_", "x"), caller.instances[0].port)
     put = lambda path, body: urllib.request.urlopen(urllib.request.Request(args.control + path, json.dumps(body).encode(), method="PUT"))
     for one in caller.instances + caller.standby:
+        check = {"HTTP": "http://127.0.0.1:%d/health" % one.port, "Interval": "1s"}
         put("/v1/agent/service/register", {"Name": name + "-standby" * (one in caller.standby), "ID": "web-%d" % one.port, "Address": "127.0.0.1",
+                                           "Checks": [check] * bool(caller.scenario.streams),
                                            "Port": one.port, "Weights": {"Passing": one.weight, "Warning": 1}, "Meta": {"zone": one.zone}})
     if caller.standby:
         put("/v1/config", {"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": name + "-standby"}}})
@@ -201,6 +223,8 @@ def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
              "per_try_timeout": "%gs" % caller.peer_timeout(),
              "retry_host_predicate": [another_host], "host_selection_retry_max_attempts": 5}
     route = {"match": {"prefix": "/"}, "route": {"cluster": "web", "retry_policy": retry}}
+    if scenario.streams:
+        route["route"]["timeout"] = "0s"
     manager = {"@type": kind + "filters.network.http_connection_manager.v3.HttpConnectionManager", "stat_prefix": "web",
                "route_config": {"virtual_hosts": [{"name": "web", "domains": ["*"], "routes": [route]}]},
                "http_filters": [{"name": "router", "typed_config": {"@type": kind + "filters.http.router.v3.Router"}}]}
@@ -210,7 +234,9 @@ def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
     endpoints = [{"priority": priority, "lb_endpoints": [{"endpoint": at(one.port), "load_balancing_weight": one.weight} for one in group]}
                  for priority, group in enumerate([caller.instances, caller.standby]) if group]
     check = {"timeout": "2s", "interval": "2s", "unhealthy_threshold": 3, "healthy_threshold": 1, "http_health_check": {"path": "/health"}}
-    cluster = {"name": "web", "lb_policy": "LEAST_REQUEST" if scenario.weight == 1 else "ROUND_ROBIN", "health_checks": [check],
+    if scenario.streams:
+        check["no_traffic_interval"] = check["interval"]
+    cluster = {"name": "web", "lb_policy": "ROUND_ROBIN" if caller.peer_takes_turns() else "LEAST_REQUEST", "health_checks": [check],
                "load_assignment": {"cluster_name": "web", "endpoints": endpoints}}
     if scenario.fault and not scenario.chain:
         cluster["common_lb_config"] = {"healthy_panic_threshold": {"value": 0}}
@@ -232,7 +258,7 @@ def haproxy(args: argparse.Namespace, caller: Caller) -> list[str]:
              "timeout server %dms" % (1000 * timeout), "retries 2", "option redispatch 1"]
     lines += ["mode tcp"] if scenario.tcp else ["mode http", "retry-on conn-failure empty-response" + " response-timeout 503" * scenario.chain]
     lines += ["listen web", "bind 127.0.0.1:%d" % caller.port, "option httpchk GET /health", "option allbackups",
-              "balance " + ("leastconn" if scenario.weight == 1 else "roundrobin")]
+              "balance " + ("roundrobin" if caller.peer_takes_turns() else "leastconn")]
 
     # Each passing check resets the count of errors, and only `rise` keeps a broken instance out: for 30 s, as in Envoy.
     if scenario.fault and not scenario.chain:
@@ -261,6 +287,38 @@ async def call(port, idle, path, patience):
     return int(head[9:12])
 
 
+async def subscribe(port: int, path: str) -> None:
+    """Keeps a stream open, and opens it again when it ends."""
+    while True:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET %s HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n" % path.encode())
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            await reader.read()
+
+
+async def scale_out(scenario: Scenario, instances: list[Instance], ports: list[int], cleanup: contextlib.ExitStack) -> Instance:
+    """Opens the streams, and then starts an instance without any. Returns that one."""
+    for _, port in zip(range(30), itertools.cycle(ports)):
+        cleanup.callback(asyncio.create_task(subscribe(port, scenario.streams)).cancel)
+        await asyncio.sleep(0.02)
+    new = instances[-1]
+    new.is_up = True
+
+    if scenario.deploys:
+        new = instances[0]
+        new.is_up = False
+        await asyncio.sleep(NOTICED)
+        for stream in list(new.streams):
+            stream.close()
+        await asyncio.sleep(1)
+        new.is_up = True
+
+    await asyncio.sleep(NOTICED)
+    for one in instances:
+        one.calls = 0
+    return new
+
+
 async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenario, instances: list[Instance], standby: list[Instance],
                      cleanup: contextlib.ExitStack) -> list[int]:
     """Starts instances and the proxies of their callers. Returns the ports to call."""
@@ -273,7 +331,7 @@ async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenar
     directory = cleanup.enter_context(tempfile.TemporaryDirectory())
     ports = [free_port() for _ in range(scenario.callers)]
     for port, zone in itertools.zip_longest(ports, scenario.zones, fillvalue=""):
-        command = proxy(args, Caller(scenario, instances, standby, zone, port, directory))
+        command = proxy(args, Caller(scenario, instances, standby, zone, port, directory, args.peers_count))
         process = cleanup.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
         cleanup.callback(process.kill)
         for _ in range(200):
@@ -298,7 +356,11 @@ async def measure(args, proxy, name, rate, all_started):
         return await call(port, idle[port], path, patience) != 200 or time.monotonic() - began > good_time
 
     with contextlib.ExitStack() as cleanup:
+        instances[-1].is_up = not scenario.streams
         ports = await start_tier(args, proxy, scenario, instances, standby, cleanup)
+        if scenario.streams:
+            await asyncio.sleep(NOTICED)
+            new = await scale_out(scenario, instances, ports, cleanup)
         if scenario.chain:
             ports = await start_tier(args, proxy, scenario, [Forwarder(ports) for _ in instances], [], cleanup)
         idle = {port: None if scenario.tcp else [] for port in ports}
@@ -322,6 +384,8 @@ async def measure(args, proxy, name, rate, all_started):
         await asyncio.gather(*others)
     if name == "weights":
         return abs(100 * instances[0].calls / sum(one.calls for one in instances) - 300 / (len(instances) + 2))
+    if scenario.streams:
+        return abs(100 * new.calls / sum(one.calls for one in instances) - 100 / len(instances))
     return 100 * sum(bad) / len(bad)
 
 
@@ -344,6 +408,7 @@ def main():
     installed = max(glob.glob(glob.escape(cache) + "/callboard-tests/envoy-*/bin/envoy"), key=os.path.getmtime, default=None)
     parser.add_argument("--envoy", default=shutil.which("envoy") or installed)
     parser.add_argument("--only", default=",".join(SCENARIOS))
+    parser.add_argument("--peers-count", action="store_true", help="with streams too, the peers have least_request and leastconn")
     parser.add_argument("--rates", default="10,100")
     for name, default in ("seconds", 30), ("instances", 5), ("latency", 10), ("seed", 2):
         parser.add_argument("--" + name, type=int, default=default)
