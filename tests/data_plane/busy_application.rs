@@ -110,3 +110,26 @@ fn with_a_check_of_its_sidecar() {
 
     assert_called_only_while_busy(&node, &health);
 }
+
+#[test]
+fn callers_follow_the_cause_of_a_check_and_not_its_words() {
+    let node = Node::dev();
+    let (port, _health) = application();
+    let check = json!({"CheckID": "beat", "TTL": "10m", "Status": "passing"});
+    let web = json!({"Name": "web", "Address": "127.0.0.1", "Port": port, "Check": check});
+    let _ = node.http.put_json("/v1/agent/service/register", &web).ok();
+    let caller = Sidecar::start(&node, &["--upstream", "web=127.0.0.1:0"]);
+    let web = caller.upstream("web");
+
+    for (cause, output, status) in [
+        ("timed-out", "all workers are taken", 200),
+        ("other", "HTTP GET http://db/: timed out after 2s", 503),
+    ] {
+        let path = format!("/v1/agent/check/update/beat?phase=running&cause={cause}");
+        let beat = json!({"Status": "critical", "Output": output});
+        let _ = node.http.put_json(&path, &beat).ok();
+        wait::until_true(&format!("status {status}"), LIMIT, || {
+            web.get("/").status == status
+        });
+    }
+}

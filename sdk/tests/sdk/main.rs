@@ -32,6 +32,7 @@ mod released;
 mod request_builder;
 mod retries;
 mod rules;
+mod rustdoc;
 mod servers;
 mod settings;
 mod simulation;

@@ -57,6 +57,13 @@ async fn a_stuck_runtime_is_critical_but_stays_registered() {
             .output()
             .contains("runtime has been stuck for")
     }));
+    let heartbeats = registry.log();
+    assert!(
+        heartbeats
+            .iter()
+            .any(|line| line.contains("cause=timed-out")),
+        "{heartbeats:?}"
+    );
     let beats = registry.look(|state| state.beats().len());
     block_until(&registry, |state| state.beats().len() >= beats + 5);
     assert!(

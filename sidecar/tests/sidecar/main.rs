@@ -24,5 +24,6 @@ mod released;
 mod request_forms;
 mod seen;
 mod stop;
+mod streams;
 mod summaries;
 mod traces;

@@ -136,3 +136,23 @@ async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_connection_leaves_a_large_zone_that_refuses() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let open = listener.local_addr().unwrap().port();
+    let closed = super::backend::closed_port().port();
+    let endpoints = (0..24).map(|nth| {
+        let (zone, port) = if nth < 12 { ("a", closed) } else { ("b", open) };
+        callboard::balance::Endpoint::new(&format!("db-{nth}"), "127.0.0.1", port).in_zone(zone)
+    });
+
+    let mut settings = callboard::balance::BalancerSettings::default();
+    settings.zone = Some("a".to_owned());
+    let balancer = callboard::watch::Catalog::fixed([("db", endpoints)]).balancer("db", settings);
+    let connector = callboard::call::Connector::new(balancer);
+    let stream = connector
+        .connect(&callboard::balance::PickRequest::any())
+        .await;
+    assert_eq!(stream.unwrap().endpoint().zone(), Some("b"));
+}

@@ -9,6 +9,7 @@ mod combined;
 mod connect;
 mod declared_protocol;
 mod first_call;
+mod host_names;
 #[cfg(feature = "hyper")]
 mod hyper_client;
 mod into_the_mesh;
@@ -23,6 +24,7 @@ mod reqwest_client;
 mod reqwest_settings;
 #[cfg(feature = "tonic")]
 mod serve;
+mod streams;
 mod summaries;
 #[cfg(feature = "tonic")]
 mod tonic_channel;
@@ -30,3 +32,4 @@ mod tonic_channel;
 mod tower_layers;
 #[cfg(any(feature = "reqwest", feature = "tonic", feature = "tower"))]
 mod undelivered;
+mod websockets;

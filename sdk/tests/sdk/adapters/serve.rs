@@ -172,3 +172,32 @@ async fn a_drain_waits_for_a_slow_reader_but_not_for_a_silent_connection() {
     assert!(slow.read_to_end(&mut Vec::new()).await.unwrap() > LENGTH);
     assert!(drain.await.unwrap().finished);
 }
+
+#[cfg(feature = "check")]
+#[tokio::test]
+async fn a_timeout_that_a_grpc_server_reports_is_not_one_of_its_check() {
+    use callboard::proto::api::check::CheckRequest;
+    use callboard::proto::condition::Cause;
+
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let (_reporter, health) = tonic_health::server::health_reporter();
+    let failing = InterceptedService::new(health, |_request| {
+        Err(tonic::Status::deadline_exceeded(
+            "database ping: context deadline exceeded",
+        ))
+    });
+    let serve = callboard::tonic::serve(listener().await, Routes::new(failing));
+    let server = start(&client, "web", serve).await;
+
+    let check = CheckRequest {
+        grpc: server.address().to_string(),
+        interval: Duration::from_secs(1).into(),
+        ..CheckRequest::default()
+    };
+    let definition = check.definition();
+    let context = callboard::check::Context::new();
+    let (report, cause) = callboard::check::probe_with_cause(&definition.unwrap(), &context).await;
+    assert!(report.output.contains("deadline exceeded"), "{report:?}");
+    assert_eq!(cause, Cause::Other);
+}

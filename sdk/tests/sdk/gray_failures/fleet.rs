@@ -14,6 +14,7 @@ use callboard::endpoint::Endpoint;
 use callboard::http::{Dialer, PoolSettings, Protocol, memory};
 use callboard::testing::Registry;
 use callboard::tower::BalanceLayer;
+use futures_util::FutureExt as _;
 use http::{Extensions, HeaderMap, Request, Response};
 use http_body::{Body, Frame};
 use http_body_util::combinators::BoxBody;
@@ -30,6 +31,10 @@ use tower::{Layer, ServiceExt, service_fn};
 pub(crate) const LATENCY: Duration = Duration::from_millis(10);
 /// The path at which every instance fails.
 pub(crate) const BAD_PATH: &str = "/bad";
+/// The path of a subscription, whose body is quiet until its instance stops.
+pub(crate) const SUBSCRIBE: &str = "/subscribe";
+/// The path of a poll that gets its response only then.
+pub(crate) const WAIT: &str = "/wait";
 /// The port of the first instance.
 const FIRST_PORT: u16 = 1000;
 
@@ -72,6 +77,7 @@ struct Instance {
     calls: usize,
     /// When its queue is empty.
     busy_until: Option<Instant>,
+    is_stopped: bool,
 }
 
 /// The instances of the service `web`.
@@ -134,6 +140,12 @@ impl Fleet {
         (instance.fault, status, time)
     }
 
+    async fn until_stopped(self, port: u16) {
+        while !self.instances.lock()[usize::from(port - FIRST_PORT)].is_stopped {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
     async fn respond(
         self,
         port: u16,
@@ -143,6 +155,10 @@ impl Fleet {
         if !time.is_zero() {
             tokio::time::sleep(time).await;
         }
+        if path == WAIT {
+            self.clone().until_stopped(port).await;
+        }
+
         let frames = |pause: Duration, frame: fn() -> io::Result<Frame<Bytes>>| {
             let next = move |()| async move {
                 tokio::time::sleep(pause).await;
@@ -156,6 +172,10 @@ impl Fleet {
             Some(Fault::Stalls | Fault::StallsWithoutLength) => frames(Duration::MAX, data),
             Some(Fault::Cuts) => frames(LATENCY, || Err(io::ErrorKind::ConnectionReset.into())),
             _ if path == "/stream" => frames(Duration::from_secs(2), data),
+            _ if path == SUBSCRIBE => {
+                let last = self.clone().until_stopped(port).map(move |()| data());
+                StreamBody::new(last.into_stream()).boxed()
+            }
             _ => Full::from("done").map_err(io::Error::other).boxed(),
         };
         if fault == Some(Fault::Stalls) {
@@ -343,6 +363,25 @@ impl Caller {
             registry,
             client,
         }
+    }
+
+    /// Registers one more instance, and waits until the caller knows it.
+    pub(crate) async fn add_instance(&self) {
+        let port = FIRST_PORT + self.fleet.instances.lock().len() as u16;
+        self.fleet.instances.lock().push(Instance::default());
+        self.registry.add("web", &format!("web-{port}"), port);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    /// Deregisters an instance, and then ends its streams.
+    pub(crate) async fn stop_instance(&self, instance: usize) {
+        assert!(self.registry.remove(&Self::id_of(instance)));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.fleet.instances.lock()[instance].is_stopped = true;
+    }
+
+    pub(crate) fn id_of(instance: usize) -> String {
+        format!("web-{}", usize::from(FIRST_PORT) + instance)
     }
 
     /// Makes a call, and returns whether it succeeded.

@@ -9,6 +9,7 @@ mod incidents;
 mod queues;
 mod stalls;
 mod storms;
+mod streams;
 mod zones;
 
 use std::time::Duration;

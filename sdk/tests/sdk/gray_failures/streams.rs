@@ -1,0 +1,151 @@
+//! A service with subscriptions and long polls: it is scaled, deployed, and loses a server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard::CheckStatus;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::fleet::{Caller, Front, SUBSCRIBE, WAIT};
+use super::{Pace, bad_percent, run};
+
+const SECOND: Duration = Duration::from_secs(1);
+const EXPIRED: &str = "TTL expired";
+
+/// The front for tower shows the layer no paths, so it cannot tell a poll from a slow call.
+fn cases() -> impl Iterator<Item = (Front, &'static str)> {
+    let fronts = [Front::Http, Front::Tonic, Front::Reqwest];
+    let with_paths = fronts
+        .into_iter()
+        .flat_map(|front| [(front, SUBSCRIBE), (front, WAIT)]);
+    with_paths.chain([(Front::Tower, SUBSCRIBE)])
+}
+
+/// Keeps streams open: each is opened again when it ends.
+async fn subscribe(caller: &Arc<Caller>, path: &'static str, count: usize) -> JoinSet<()> {
+    let mut streams = JoinSet::new();
+    for _ in 0..count {
+        let caller = Arc::clone(caller);
+        streams.spawn(async move {
+            loop {
+                caller.call(path).await;
+            }
+        });
+        sleep(SECOND / 100).await;
+    }
+
+    sleep(2 * SECOND).await;
+    streams
+}
+
+/// Returns the share of each instance in ordinary calls, in percent.
+async fn ordinary_shares(caller: &Caller, pace: Pace) -> Vec<f64> {
+    caller.fleet.take_shares();
+    assert_eq!(bad_percent(caller, pace, 60, |_| "/").await, 0.0);
+    caller.fleet.take_shares()
+}
+
+fn are_even(shares: &[f64]) -> bool {
+    let due = 100.0 / shares.len() as f64;
+    shares.iter().all(|share| (share - due).abs() <= 9.0)
+}
+
+#[test]
+fn a_new_instance_gets_its_share_of_ordinary_calls_and_most_new_streams() {
+    for (front, path) in cases() {
+        for pace in [Pace::Sequential, Pace::Concurrent(1000)] {
+            run(|| async move {
+                let caller = Arc::new(Caller::start(front, &[1; 3], false).await);
+                let _streams = subscribe(&caller, path, 30).await;
+                assert!(are_even(&caller.fleet.take_shares()), "{front:?} {path}");
+
+                caller.add_instance().await;
+                let shares = ordinary_shares(&caller, pace).await;
+                assert!(are_even(&shares), "{front:?} {path} {pace:?}: {shares:.0?}");
+
+                let _more = subscribe(&caller, path, 8).await;
+                let at_new = caller.fleet.take_shares()[3];
+                let least = if front == Front::Tower { 25.0 } else { 75.0 };
+                assert!(at_new >= least, "{front:?} {path}: {at_new:.0} %");
+            });
+        }
+    }
+}
+
+#[test]
+fn ordinary_calls_stay_even_through_a_deployment() {
+    for (front, path) in cases() {
+        run(|| async move {
+            let caller = Arc::new(Caller::start(front, &[1; 3], false).await);
+            let _streams = subscribe(&caller, path, 30).await;
+            ordinary_shares(&caller, Pace::Concurrent(100)).await;
+
+            for old in 0..3 {
+                caller.stop_instance(old).await;
+                sleep(3 * SECOND).await;
+                caller.add_instance().await;
+
+                let shares = ordinary_shares(&caller, Pace::Concurrent(100)).await;
+                assert!(
+                    are_even(&shares[old + 1..]),
+                    "{front:?} {path} {old}: {shares:.0?}"
+                );
+            }
+        });
+    }
+}
+
+/// Returns whether a silent call at the only instance ends within a time after its check has failed.
+async fn ends(
+    front: Front,
+    path: &'static str,
+    output: &str,
+    has_other: bool,
+    seconds: u32,
+) -> bool {
+    let caller = Caller::start(front, &[1], false).await;
+    let call = tokio::spawn(caller.call(path));
+    sleep(5 * SECOND).await;
+    if has_other {
+        caller.add_instance().await;
+    }
+
+    let id = Caller::id_of(0);
+    assert!(
+        caller
+            .registry
+            .set_status(&id, CheckStatus::Critical, output)
+    );
+    let ended = timeout(seconds * SECOND, call).await;
+    ended.map(|succeeded| assert!(!succeeded.unwrap())).is_ok()
+}
+
+#[test]
+fn a_silent_stream_ends_when_the_registry_has_no_sign_of_life() {
+    for front in [Front::Http, Front::Tonic, Front::Reqwest] {
+        run(|| async move {
+            for output in [EXPIRED, "HTTP GET http://a/health: timed out after 2s"] {
+                assert!(ends(front, SUBSCRIBE, output, true, 11).await, "{front:?}");
+                assert!(!ends(front, SUBSCRIBE, output, true, 7).await, "{front:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_call_without_a_response_ends_later() {
+    run(|| async {
+        assert!(ends(Front::Reqwest, WAIT, EXPIRED, true, 33).await);
+        assert!(!ends(Front::Reqwest, WAIT, EXPIRED, true, 29).await);
+    });
+}
+
+#[test]
+fn a_stream_stays_at_an_instance_that_is_alive_or_the_last() {
+    run(|| async {
+        assert!(!ends(Front::Tonic, SUBSCRIBE, "no database", true, 120).await);
+        assert!(!ends(Front::Tonic, SUBSCRIBE, EXPIRED, false, 120).await);
+        assert!(!ends(Front::Tonic, "/stream", EXPIRED, true, 120).await);
+    });
+}
