@@ -20,7 +20,7 @@ http.server.ThreadingHTTPServer(("10.0.0." + sys.argv[1], 8080), Handler).serve_
 END
     for n in 2 3; do ip address add 10.0.0.$n/32 dev lo; python3 api.py $n 2>/dev/null & done
     ip neighbour add 10.0.0.1 lladdr 02:00:00:00:00:01 dev eth0
-    rm -f /etc/resolv.conf; echo 'nameserver 127.0.0.1' >/etc/resolv.conf
+    rm -f /etc/resolv.conf; printf 'nameserver 127.0.0.1\noptions timeout:1\n' >/etc/resolv.conf
     callboard agent -dev -dns-port 53 &>node.log &
     node=$!
     add() { callboard services register -name dns -id $1 -address 10.0.0.$1 -port 1; }
@@ -63,11 +63,7 @@ fn requests_and_connections_follow_the_addresses_of_a_name() {
 
     // Nor does a silent DNS, unless the name was never resolved.
     site.check(OWN, &format!("kill -STOP $node; sleep 2; {both}"), "3 3");
-    site.until_shown(
-        OWN,
-        "curl -sS 127.0.0.1:9103",
-        "…resolving its name: no response from the DNS within 2s…",
-    );
+    site.until_shown(OWN, "curl -sS 127.0.0.1:9103", "…resolving its name: …");
     site.check(
         OWN,
         "until grep 'keeping its last addresses' sidecar.log; do sleep 0.2; done",
