@@ -19,7 +19,7 @@ use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::Probe;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
-use callboard_registry::{CheckChange, CheckRow, Refusal, Registry, Topic};
+use callboard_registry::{CheckChange, Refusal, Registry, Topic};
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
