@@ -134,10 +134,23 @@ fn a_silent_stream_ends_when_the_registry_has_no_sign_of_life() {
 }
 
 #[test]
-fn a_call_without_a_response_ends_later() {
+fn a_poll_without_a_response_moves_to_another_instance_later() {
     run(|| async {
-        assert!(ends(Front::Reqwest, WAIT, EXPIRED, true, 33).await);
-        assert!(!ends(Front::Reqwest, WAIT, EXPIRED, true, 29).await);
+        let caller = Caller::start(Front::Reqwest, &[1], false).await;
+        let _poll = tokio::spawn(caller.call(WAIT));
+        sleep(SECOND).await;
+        caller.add_instance().await;
+
+        let id = Caller::id_of(0);
+        assert!(
+            caller
+                .registry
+                .set_status(&id, CheckStatus::Critical, EXPIRED)
+        );
+        sleep(29 * SECOND).await;
+        assert_eq!(caller.fleet.take_shares(), [100.0, 0.0]);
+        sleep(4 * SECOND).await;
+        assert_eq!(caller.fleet.take_shares(), [0.0, 100.0]);
     });
 }
 
