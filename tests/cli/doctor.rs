@@ -132,7 +132,11 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             member("n3", statuses[2], "0.3.0")
         ])
     };
-    let peers = json!(["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
+    let voters = [1, 2, 3].map(|nth| {
+        let address = format!("127.0.0.1:830{nth}");
+        json!({"Node": format!("n{nth}"), "Address": address, "Responds": nth == 1})
+    });
+    let lost_quorum = json!({"Voters": voters});
     let lost = json!({"ID": "lost", "Service": "lost"});
     let health = json!({
         "Healthy": false,
@@ -185,7 +189,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             &[],
             vec![
                 ("/v1/status/leader", "", json!("")),
-                ("/v1/status/peers", "", peers),
+                ("/v1/status/quorum", "", lost_quorum),
                 ("/v1/agent/members", "", members([1, 4, 4])),
             ],
             "1 of 3 voters are alive and 2 are needed",
