@@ -48,7 +48,7 @@ fn main() -> io::Result<()> {
 }
 
 fn for_rustdoc(page: &str, text: &str) -> String {
-    // An excerpt is compiled in its own program, and is not whole here.
+    // A block after a mark is an excerpt, or needs more than this crate's tests have.
     let text = text
         .replace("\r\n", "\n")
         .replace(" -->\n```rust\n", " -->\n```rust,ignore\n");

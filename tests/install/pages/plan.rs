@@ -194,7 +194,7 @@ fn has_doctests(page: &Page) -> bool {
             .collect()
     });
     let path = page.path.strip_prefix("sdk/").unwrap_or(&page.path);
-    DOCUMENTED.contains(&format!("../{path}\")]"))
+    DOCUMENTED.contains(&format!("\"{path}\")")) || DOCUMENTED.contains(&format!("../{path}\")]"))
 }
 
 /// A mark is a comment, which the reader does not see.
