@@ -180,15 +180,10 @@ fn greets(program: &Path) {
             .all(|line| line.ends_with(&first.pid().to_string()))
     );
     let mut second = start();
-    let both = greetings(&second);
-    let called: BTreeSet<String> = both.iter().cloned().collect();
+    // The default policy gives each instance its first turn. Later turns depend on its speed.
+    let called: BTreeSet<String> = greetings(&second).into_iter().collect();
     let expected = [&first, &second].map(|process| format!("hello from process {}", process.pid()));
     assert_eq!(called, expected.into(), "calls reach both instances");
-    assert_eq!(
-        both.iter().filter(|line| **line == both[0]).count(),
-        2,
-        "each gets half of the calls: {both:?}"
-    );
     for process in [&mut first, &mut second] {
         process.terminate();
         assert!(process.wait(LIMIT).success(), "{}", process.stderr());
