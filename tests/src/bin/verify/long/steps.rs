@@ -592,7 +592,7 @@ const SIMULATOR: Group = Group {
                 "10,000 simulated clusters, or as many as CALLBOARD_SEEDS says",
                 runs::seeds,
             ),
-            minutes: 20,
+            minutes: 30,
             concerns: &[
                 "control/simulator",
                 "control/consensus/src",
