@@ -44,6 +44,15 @@ fn lasting_faults_and_an_operator_cause_no_finding() {
     simulate(&["--scenario", "operator", "--seeds", "3"]);
 }
 
+/// The client agent cannot connect to the leader, and neither can one of the other servers.
+#[test]
+#[ignore = "slow: cargo verify"]
+fn a_detour_goes_through_a_server_that_reaches_the_leader() {
+    for seed in ["3941", "7413"] {
+        simulate(&["--seed", seed]);
+    }
+}
+
 #[test]
 #[ignore = "slow: cargo verify"]
 fn a_seed_determines_the_whole_log() {

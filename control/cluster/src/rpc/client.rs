@@ -307,33 +307,46 @@ impl RpcClient {
         &self,
         to: SocketAddr,
         lane: Lane,
-        mut request: Request<Bytes>,
+        request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, RpcError> {
         let through = self.detour.to(to);
-        if through.is_some() {
-            let mark = HeaderValue::from_static("true");
-            request.headers_mut().insert(FOR_LEADER, mark);
-        }
+        // Boxed, because the futures of all handlers that forward contain this one.
+        let sending = Box::pin(async {
+            match through {
+                Some(server) => self.request_through(server, lane, request, timeout).await,
+                None => self.request_directly(to, lane, request, timeout).await,
+            }
+        });
 
         // On a cut link, an open connection hangs without an error.
         let superseded = async {
             tokio::time::sleep(DOUBT_AFTER).await;
             self.detour.doubt();
-            self.detour.until_needed(to).await;
+            self.detour.until_needed(to, through).await;
         };
-        // Boxed, because the futures of all handlers that forward contain this one.
-        let sending =
-            Box::pin(self.request_directly(through.unwrap_or(to), lane, request, timeout));
         let response = tokio::select! {
             biased;
             response = sending => response,
-            () = superseded, if through.is_none() => {
+            () = superseded => {
                 let reason = "the link is cut".to_owned();
                 Err(RpcError::NoResponse { to, reason })
             }
         };
         response.inspect_err(|_| self.detour.doubt())
+    }
+
+    /// As [`Self::request`], to a server that passes the request on to the leader.
+    pub(crate) async fn request_through(
+        &self,
+        server: SocketAddr,
+        lane: Lane,
+        mut request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, RpcError> {
+        let mark = HeaderValue::from_static("true");
+        request.headers_mut().insert(FOR_LEADER, mark);
+        self.request_directly(server, lane, request, timeout).await
     }
 
     /// As [`Self::request`], but never by a detour.

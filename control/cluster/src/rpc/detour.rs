@@ -27,10 +27,12 @@ impl DetourSlot {
         Some(detour.through)
     }
 
-    /// Waits until the requests for an address need a detour.
-    pub(crate) async fn until_needed(&self, address: SocketAddr) {
+    /// Waits until the requests for an address need a detour, other than the one that was taken.
+    pub(crate) async fn until_needed(&self, address: SocketAddr, taken: Option<SocketAddr>) {
         let mut present = self.present.subscribe();
-        let is_needed = |detour: &Option<Detour>| detour.is_some_and(|it| it.leader == address);
+        let is_needed = |detour: &Option<Detour>| {
+            detour.is_some_and(|it| it.leader == address && Some(it.through) != taken)
+        };
         // The channel cannot close, because `self` owns a sender.
         let _ = present.wait_for(is_needed).await;
     }

@@ -1,20 +1,28 @@
 //! Finds a server through which this node reaches the leader, when its own link to the leader is
 //! cut. A client agent hears of the leader from any server, so nothing else would notice that cut.
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::handle::Cluster;
 use crate::rpc::detour::Detour;
+use crate::rpc::{
+    Lane, ReadGuarantee, RequestError, RpcClient, decode, encode, message, successful,
+};
 
 /// How long the leader must be unreachable. One that has died is replaced sooner.
 const UNREACHABLE_MIN: Duration = Duration::from_millis(2500);
 /// The pause between two attempts to connect to the leader.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long the leader may take to respond through another server.
+const CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
@@ -50,7 +58,7 @@ async fn bypass_while_unreachable(cluster: &Cluster, leader: SocketAddr) {
     };
     while !client.can_connect(leader).await && still_leads() {
         if begun.elapsed() >= UNREACHABLE_MIN
-            && let Some(through) = other_server(cluster, leader).await
+            && let Some(through) = way_to(cluster, leader).await
             && client
                 .detour
                 .replace(Some(Detour { leader, through }))
@@ -67,13 +75,31 @@ async fn bypass_while_unreachable(cluster: &Cluster, leader: SocketAddr) {
     }
 }
 
-/// A server other than the leader that accepts connections. It is another one from time to time,
-/// because it may not reach the leader either.
-async fn other_server(cluster: &Cluster, leader: SocketAddr) -> Option<SocketAddr> {
-    for server in cluster.servers_with_leader() {
-        if server != leader && cluster.forwarder.client.can_connect(server).await {
-            return Some(server);
-        }
+/// A server through which the leader responds: the present one, or else the fastest. That a server
+/// hears from the leader is not enough, because a link may be closed in one direction.
+async fn way_to(cluster: &Cluster, leader: SocketAddr) -> Option<SocketAddr> {
+    let client = &cluster.forwarder.client;
+    let check = |through| async move { passes_on(client, through).await.then_some(through) };
+    if let Some(present) = client.detour.to(leader)
+        && check(present).await.is_some()
+    {
+        return Some(present);
     }
-    None
+
+    let mut servers = cluster.servers_with_leader();
+    servers.retain(|server| *server != leader);
+    let checks: FuturesUnordered<_> = servers.into_iter().map(check).collect();
+    checks.filter_map(ready).next().await
+}
+
+/// Whether the leader confirms a read that a server passes on.
+async fn passes_on(client: &RpcClient, server: SocketAddr) -> bool {
+    let body = encode(&ReadGuarantee::Lease).into();
+    let confirmed = async {
+        let request = message(server, "/internal/barrier", body).ok()?;
+        let response = client.request_through(server, Lane::General, request, CHECK_MAX);
+        let body = successful(server, response.await.ok()?).ok()?;
+        decode::<Result<u64, RequestError>>(&body).ok()?.ok()
+    };
+    confirmed.await.is_some()
 }
