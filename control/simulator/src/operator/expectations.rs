@@ -17,8 +17,8 @@ const FAULT_LASTS: Duration = Duration::from_secs(22);
 const WRITE_GAP_MAX: Duration = Duration::from_secs(8);
 /// The time in which an application notices a fault, and moves to another server.
 const MOVE_MAX: Duration = Duration::from_secs(10);
-/// The longest time without a write at the agent. After an election it tries each server that it
-/// does not reach for a second, and only then looks for a detour.
+/// The longest time without a write at the agent, and so without a heartbeat of its application. It
+/// tries the servers one after the other, and only then looks for a detour.
 const AGENT_GAP_MAX: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -46,7 +46,7 @@ impl Expect<'_> {
                 );
             }
             if lasted >= MOVE_MAX {
-                self.applications_pass(story);
+                self.applications_pass(&AT_SERVERS, story);
             }
             if lasted >= AGENT_GAP_MAX && self.agent_reaches_majority() {
                 let since = elapsed() - AGENT_GAP_MAX;
@@ -54,6 +54,7 @@ impl Expect<'_> {
                     self.load.has_written(&self.site.agent, since),
                     "{story}: the agent reaches the majority, but takes no write"
                 );
+                self.applications_pass(&[AT_AGENT], story);
             }
         }
     }
@@ -149,14 +150,13 @@ impl Expect<'_> {
         self.site.servers().iter().any(|it| is_way_to_leader(it))
     }
 
-    fn applications_pass(&self, story: &str) {
+    fn applications_pass(&self, applications: &[&str], story: &str) {
         let Some((_, at)) = self.site.leader() else {
             return;
         };
 
         let registry = at.cluster.registry();
-        let at_agent = self.agent_reaches_majority().then_some(AT_AGENT);
-        for application in AT_SERVERS.into_iter().chain(at_agent) {
+        for application in applications {
             assert!(
                 is_passing(&registry, application),
                 "{story}: {application} reaches the majority, but does not pass"
