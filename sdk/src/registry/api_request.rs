@@ -161,12 +161,15 @@ impl<'a> ApiRequest<'a> {
             return false;
         }
 
-        // Consul also says so in errors, where it means nothing. And the routes that an agent serves
-        // itself are about its own node, for which no other server can respond.
+        // Consul also says so in errors, where it means nothing.
         let is_missing_key = status == StatusCode::NOT_FOUND && self.target.starts_with("/v1/kv/");
-        let is_served_by_agent =
-            self.target.starts_with("/v1/agent/") || self.target.starts_with("/v1/event/");
-        (status.is_success() || is_missing_key) && !is_served_by_agent
+        (status.is_success() || is_missing_key) && !self.is_served_by_agent()
+    }
+
+    /// Returns whether the request is about the server's own node, for which no other server can
+    /// respond.
+    pub(super) fn is_served_by_agent(&self) -> bool {
+        self.target.starts_with("/v1/agent/") || self.target.starts_with("/v1/event/")
     }
 
     /// Returns the error of a request whose timeout has passed.

@@ -143,7 +143,9 @@ impl Transport {
 
         let is_read = request.kind == RequestKind::Read;
         let is_idempotent = request.idempotency == Idempotency::Safe;
-        let order = if is_read {
+        // A read may go to another server to measure it, unless that one has another answer: it does
+        // not know the instances of this node.
+        let order = if is_read && !request.is_served_by_agent() {
             self.servers.order_for_read()
         } else {
             self.servers.order()

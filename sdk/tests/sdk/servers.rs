@@ -68,6 +68,22 @@ async fn writes_and_blocking_queries_are_not_hedged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_of_the_own_node_do_not_try_out_other_servers() {
+    let registry = Registry::start();
+    registry.add("web", "web-1", 1);
+    let client = registry.builder().server("two:2").build().unwrap();
+
+    for _ in 0..3 {
+        let path = "/v1/agent/service/web-1";
+        let read = client.raw().request(http::Method::GET, path, "");
+        assert!(read.await.unwrap().status.is_success());
+        tokio::time::sleep(LONG).await;
+    }
+    assert_eq!((registry.count("one:1"), registry.count("two:2")), (3, 0));
+    client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn hedged_reads_have_a_budget() {
     let registry = Registry::start();
     registry.add("web", "web-1", 1);
