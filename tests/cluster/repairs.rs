@@ -11,12 +11,18 @@ use callboard_tests::{binaries, problems, wait};
 use serde_json::json;
 
 const QUICK: &str = r#"{"autopilot": {"server_stabilization_time": "1s"}}"#;
+/// A dead voter counts as responding for 15 s.
+const PATIENT: &str = r#"{"performance": {"raft_multiplier": 5}}"#;
 
 /// Three servers that start a cluster together, and keep their ports at a restart.
 fn three_servers(dir: &Path, names: [&str; 3]) -> [Member; 3] {
+    three_servers_with(dir, names, QUICK)
+}
+
+fn three_servers_with(dir: &Path, names: [&str; 3], config: &str) -> [Member; 3] {
     let servers = names.map(|name| {
         let flags = with_fixed_ports(&["-server", "-bootstrap-expect", "3"]);
-        Member::configured(name, dir, &flags, QUICK)
+        Member::configured(name, dir, &flags, config)
     });
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
@@ -49,8 +55,18 @@ fn restart_empty(server: &mut Member, dir: &Path) {
 
 #[test]
 fn a_server_that_the_majority_needs_stays_until_the_dead_one_is_removed() {
+    stays_until_the_dead_one_is_removed(QUICK);
+}
+
+#[test]
+fn a_server_that_must_stay_learns_why_with_long_election_timeouts() {
+    stays_until_the_dead_one_is_removed(PATIENT);
+}
+
+#[expect(clippy::unwrap_used, reason = "a failed step fails the test")]
+fn stays_until_the_dead_one_is_removed(config: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let mut servers = three_servers(dir.path(), ["s1", "s2", "s3"]);
+    let mut servers = three_servers_with(dir.path(), ["s1", "s2", "s3"], config);
     servers.sort_by_key(|server| !server.leads());
     let [leader, follower, dead] = &mut servers;
     let own = follower.get("/v1/agent/self").unwrap();

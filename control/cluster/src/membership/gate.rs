@@ -15,6 +15,9 @@ use crate::rpc::RequestError;
 
 /// How often the responses are counted while there are too few.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
+/// How long the gate waits for responses. Like the interval of heartbeats, it does not grow with
+/// `raft_multiplier`: the node that has asked must get the refusal before its own time limit.
+pub(super) const RESPONSES_WAIT: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Makes a change, on the leader or on the server that starts the cluster.
@@ -97,7 +100,7 @@ impl Cluster {
             let voters: Vec<Peer> = members.filter(&will_vote).collect();
             match self.quorum_of(&voters, Some(asked)).ensure_majority() {
                 Ok(()) => return Ok(()),
-                Err(refusal) if asked.elapsed() >= self.response_window() => {
+                Err(refusal) if asked.elapsed() >= RESPONSES_WAIT => {
                     return Err(RequestError::Failed(refusal.to_string()));
                 }
                 Err(_too_few_yet) => tokio::time::sleep(COUNT_EVERY).await,

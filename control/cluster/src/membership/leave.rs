@@ -11,6 +11,7 @@ use std::time::Duration;
 use callboard_proto::NodeName;
 use tracing::{info, warn};
 
+use super::gate::RESPONSES_WAIT;
 use crate::error::Error;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
@@ -19,8 +20,8 @@ use crate::rpc::quorum::{NoMajority, Quorum};
 
 /// How long each step may take.
 const STEP_MAX: Duration = Duration::from_secs(2);
-/// How long the removal of a voter may take, which waits for the other voters and other removals.
-const VOTER_REMOVAL_MAX: Duration = Duration::from_secs(8);
+/// How long the removal of a voter may take. It may wait at the gate behind another change.
+const VOTER_REMOVAL_MAX: Duration = RESPONSES_WAIT.saturating_mul(2).saturating_add(STEP_MAX);
 /// The time for sending the last datagrams.
 const LINGER: Duration = Duration::from_millis(250);
 

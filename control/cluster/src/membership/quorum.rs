@@ -56,11 +56,7 @@ impl Cluster {
 
     /// The earliest time from which a response still counts.
     pub(crate) fn lately(&self) -> Option<Instant> {
-        Instant::now().checked_sub(self.response_window())
-    }
-
-    pub(super) fn response_window(&self) -> Duration {
-        self.forwarder.raft.lease() * LATELY_LEASES
+        Instant::now().checked_sub(self.forwarder.raft.lease() * LATELY_LEASES)
     }
 
     /// The cluster if it had these voters, by their responses to messages from `since` on.
