@@ -2,8 +2,8 @@
 //!
 //! The kinds that a client follows are typed, one file each; the others are stored as objects
 //! (`opaque`). `entry` parses, validates and serializes all of them. [`chain`] checks entries
-//! against each other, [`compile`] computes the discovery chain of a service, [`central`] the
-//! settings that a proxy inherits.
+//! against each other, [`walk`] follows them to the targets of a service, [`compile`] writes that as
+//! a discovery chain, and [`central`] computes the settings that a proxy inherits.
 
 #[cfg(feature = "server")]
 pub mod central;
@@ -25,6 +25,7 @@ mod router;
 mod rules;
 pub mod spill;
 mod splitter;
+pub mod walk;
 
 #[cfg(test)]
 #[cfg(feature = "server")]

@@ -208,6 +208,11 @@ impl ServiceResolver {
         name.is_empty() || self.subsets.contains_key(name)
     }
 
+    /// Returns the failover of a subset: its own, or else the one for `*`.
+    pub(super) fn failover_of(&self, subset: &str) -> Option<&Failover> {
+        self.failover.get(subset).or_else(|| self.failover.get("*"))
+    }
+
     fn is_self(&self, service: &str) -> bool {
         service.is_empty() || service == self.name
     }

@@ -145,6 +145,43 @@ pub struct HeaderModifiers {
 }
 
 impl HeaderModifiers {
+    /// Returns the changes that have the effect of these, and then of `later`. A header has one
+    /// change, so a value that is added to an earlier one is joined to it with a comma.
+    #[cfg(feature = "server")]
+    pub(super) fn then(mut self, later: &Self) -> Self {
+        for name in &later.remove {
+            self.forget(name);
+            self.remove.push(name.clone());
+        }
+        for (name, value) in &later.set {
+            self.forget(name);
+            self.set.insert(name.clone(), value.clone());
+        }
+
+        for (name, value) in &later.add {
+            let is_it = |other: &String| other.eq_ignore_ascii_case(name);
+            let mut earlier = self.set.iter_mut().chain(&mut self.add);
+            if let Some((_, values)) = earlier.find(|(other, _)| is_it(other)) {
+                *values = format!("{values},{value}");
+            } else if self.remove.iter().any(is_it) {
+                self.forget(name);
+                self.set.insert(name.clone(), value.clone());
+            } else {
+                self.add.insert(name.clone(), value.clone());
+            }
+        }
+        self
+    }
+
+    /// Drops the change of a header.
+    #[cfg(feature = "server")]
+    fn forget(&mut self, name: &str) {
+        let is_other = |other: &String| !other.eq_ignore_ascii_case(name);
+        self.add.retain(|other, _| is_other(other));
+        self.set.retain(|other, _| is_other(other));
+        self.remove.retain(is_other);
+    }
+
     pub(super) fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
         let validator = Validator::at(field_path);
 

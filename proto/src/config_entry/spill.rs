@@ -257,10 +257,7 @@ pub fn failover(
     subset: &str,
     caller_datacenter: &str,
 ) -> Vec<FailoverTarget> {
-    let configured = resolver
-        .failover
-        .get(subset)
-        .or_else(|| resolver.failover.get("*"));
+    let configured = resolver.failover_of(subset);
 
     let mut targets = Vec::new();
     // Where only a datacenter is named, `template` supplies the service and subset to call there.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use callboard_proto::config_entry::walk::RoutingEntries;
 use callboard_proto::config_entry::{
     ConfigEntry, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter,
 };
@@ -39,20 +40,22 @@ impl Entries {
             && self.defaults.is_empty()
     }
 
-    pub(super) fn resolver(&self, service: &str) -> Option<&ServiceResolver> {
+    pub(crate) fn defaults(&self, service: &str) -> Option<&ServiceDefaults> {
+        self.defaults.get(&service.to_ascii_lowercase())
+    }
+}
+
+impl RoutingEntries for Entries {
+    fn resolver(&self, service: &str) -> Option<&ServiceResolver> {
         self.resolvers.get(&service.to_ascii_lowercase())
     }
 
-    pub(super) fn splitter(&self, service: &str) -> Option<&ServiceSplitter> {
+    fn splitter(&self, service: &str) -> Option<&ServiceSplitter> {
         self.splitters.get(&service.to_ascii_lowercase())
     }
 
-    pub(super) fn router(&self, service: &str) -> Option<&ServiceRouter> {
+    fn router(&self, service: &str) -> Option<&ServiceRouter> {
         self.routers.get(&service.to_ascii_lowercase())
-    }
-
-    pub(crate) fn defaults(&self, service: &str) -> Option<&ServiceDefaults> {
-        self.defaults.get(&service.to_ascii_lowercase())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Why config entries cannot be followed.
 
+use callboard_proto::config_entry::walk::{SHARES_MAX, WalkError};
+
 /// Why config entries cannot be followed. Calls of the service use the previous rules.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -82,10 +84,15 @@ impl RuleError {
         }
     }
 
-    pub(super) fn cycle(what: &'static str, service: &str) -> Self {
-        Self::Loop {
-            what,
-            service: service.to_owned(),
+    pub(super) fn of_walk(error: WalkError) -> Self {
+        let cycle = |what, service| Self::Loop { what, service };
+        match error {
+            WalkError::SplitCycle(service) => cycle("splits", service),
+            WalkError::RedirectCycle(service) => cycle("redirects", service),
+            WalkError::TooManyShares(service) => Self::too_many("shares", SHARES_MAX, &service),
+            WalkError::NoSubset { service, subset } => Self::NoSubset { service, subset },
+            WalkError::Elsewhere { service, place } => Self::Elsewhere { service, place },
+            other => Self::malformed("rule", &other.to_string()),
         }
     }
 }

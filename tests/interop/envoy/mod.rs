@@ -3,6 +3,7 @@
 
 mod agent_tls;
 mod connections;
+mod generated_rules;
 mod native;
 mod settings;
 mod spill_over;

@@ -11,10 +11,14 @@
 mod cluster;
 mod endpoints;
 mod exposed;
+#[cfg(test)]
+mod generated_rules;
 mod input;
 mod intentions;
 mod proxy;
 mod routes;
+#[cfg(test)]
+mod routes_tests;
 mod tls;
 
 pub(crate) use self::exposed::exposed;

@@ -17,6 +17,10 @@ use crate::message::{
     StringMatcher, Typed as _, WeightedCluster,
 };
 
+/// The weight of one percent of the calls. The weights of a route add up to less than 2^31, and
+/// two nested splitters get exact shares.
+const PERCENT_WEIGHT: f64 = 1e7;
+
 /// The routes in order. The last one matches every request.
 pub(super) fn routes(input: &Input<'_>) -> Vec<Route> {
     let start = &input.chain.start_node;
@@ -201,13 +205,13 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
     }
 }
 
-/// One weighted share of the calls. Weights are percentages with two decimals.
+/// One weighted share of the calls; none for a weight of 0.
 fn weighted(
     input: &Input<'_>,
     split: &SplitNode,
     resolver: &ResolverNode,
 ) -> Option<ClusterWeight> {
-    let weight = (split.weight * 100.0).round() as u32;
+    let weight = ((split.weight * PERCENT_WEIGHT).round() as u32).max(1);
     let mut part = ClusterWeight {
         name: input.cluster_name(&resolver.target),
         weight: Some(weight),
@@ -222,7 +226,7 @@ fn weighted(
             part.response_headers_to_remove,
         ) = header_changes(changes);
     }
-    (weight > 0).then_some(part)
+    (split.weight > 0.0).then_some(part)
 }
 
 /// Applies a resolver's settings for requests.
