@@ -3,23 +3,27 @@
 
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::Serialize;
 
+use super::shown;
+use super::table::table;
 use super::value::{ProxyProtocol, Time};
 use crate::error::Error;
 
 /// The settings of calls to one service.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CallConfig {
     /// Whether instances are called over mutual TLS with certificates of the registry's CA; `None`
     /// follows each instance.
     pub mesh: Option<bool>,
     /// Time to establish a connection to an instance; `None` selects the value of `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub connect_timeout: Option<Duration>,
     /// Time for an instance to start its response; `None` selects the value of `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub response_timeout: Option<Duration>,
     /// Time for one attempt; `None` selects the value of `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub try_timeout: Option<Duration>,
     /// Attempts of one request, the first included.
     pub attempts: u8,
@@ -36,10 +40,13 @@ pub struct CallConfig {
     /// Whether the number of concurrent requests adapts to the latency.
     pub adaptive_limit: bool,
     /// Concurrent requests to one instance.
+    #[serde(serialize_with = "shown::limit")]
     pub requests_max: u32,
     /// Connections to one instance.
+    #[serde(serialize_with = "shown::limit")]
     pub connections_max: u32,
     /// Requests that wait for a connection to one instance.
+    #[serde(serialize_with = "shown::limit")]
     pub pending_max: u32,
     /// If fewer instances than this percentage are healthy, critical ones are called as well; 0:
     /// never.
@@ -52,15 +59,19 @@ pub struct CallConfig {
     /// called.
     pub load_max: Option<u32>,
     /// How long a new instance takes to get its full share.
+    #[serde(serialize_with = "shown::optional_time")]
     pub slow_start: Option<Duration>,
     /// The idle time of TCP connections and tunnels; zero is no limit, and `None` selects the
     /// value of `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub idle_timeout: Option<Duration>,
     /// The idle time before TCP keepalive probes; zero sends none, and `None` selects the value of
     /// `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub keepalive: Option<Duration>,
     /// How long connections outlast the removal of their instance; `None` selects the value of
     /// `timeouts`.
+    #[serde(serialize_with = "shown::optional_time")]
     pub removed_grace: Option<Duration>,
     /// With raw TCP: the header with the client's address that begins each connection to an
     /// instance.
@@ -97,121 +108,78 @@ impl Default for CallConfig {
     }
 }
 
-/// How calls to a service are balanced, repeated and limited.
-#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CallsLayer {
-    /// Whether instances are called over mutual TLS with certificates of the registry's CA, as
-    /// those behind an `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh.
-    /// Needs `service.name`, the identity of the caller. Default: only the instances that are
-    /// registered as `Connect.Native`.
-    pub(super) mesh: Option<bool>,
-    /// Time to establish a connection to an instance. Default: `timeouts.connect`.
-    #[schemars(with = "Option<String>")]
-    connect_timeout: Option<Time>,
-    /// Time for an instance to start its response; it begins again while the request body moves.
-    /// Default: `timeouts.response_header`.
-    #[schemars(with = "Option<String>")]
-    response_timeout: Option<Time>,
-    /// Time for one attempt, after which a repeatable request is also sent to another instance.
-    /// Default: `timeouts.per_try`.
-    #[schemars(with = "Option<String>")]
-    try_timeout: Option<Time>,
-    /// Attempts of one request, the first included: 1 to 8. A request reaches applications at most
-    /// this often. Above 1, attempts that were not delivered do not count. Default: 3.
-    attempts: Option<u8>,
-    /// Statuses after which a repeatable request is sent to another instance, such as `[502, 503,
-    /// 504]`. Default: none.
-    retry_statuses: Option<Vec<u16>>,
-    /// Whether requests of every method may be repeated, not only those that are idempotent by
-    /// their method. Default: false.
-    retry_any_method: Option<bool>,
-    /// Retries in percent of the requests. Default: 20.
-    retry_share: Option<u8>,
-    /// Retries per second in addition to that share. Default: 10.
-    retries_per_second: Option<u32>,
-    /// Whether a repeatable request that takes longer than 95 % of the recent ones is also sent to
-    /// a second instance. Default: false.
-    hedge: Option<bool>,
-    /// Whether the number of concurrent requests adapts to the latency of the service; further
-    /// ones are refused. Default: false.
-    adaptive_limit: Option<bool>,
-    /// Concurrent requests to one instance; beyond that others are called. Default: no limit.
-    requests_max: Option<u32>,
-    /// Connections to one instance. Default: no limit.
-    connections_max: Option<u32>,
-    /// Requests that wait for a connection to one instance. Default: no limit.
-    pending_max: Option<u32>,
-    /// If fewer instances than this percentage are healthy, critical ones are called as well.
-    /// Default: 0, never.
-    panic_threshold: Option<u8>,
-    /// The number of instances that this sidecar calls, chosen so that all sidecars together load
-    /// the instances evenly. Default: all.
-    subset: Option<u32>,
-    /// Zone of this sidecar. Instances with this `zone` in their metadata, or in that of their
-    /// node, are preferred. Default: no preference.
-    zone: Option<String>,
-    /// With a hash policy: the load of an instance in percent of its share, above which others are
-    /// called, such as 125. Default: no limit.
-    load_max: Option<u32>,
-    /// How long a new instance takes to get its full share. Default: at once.
-    #[schemars(with = "Option<String>")]
-    slow_start: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit.
-    /// Unused HTTP connections to instances are closed after this time or 20 s, whichever is
-    /// shorter. Default: `timeouts.tunnel_idle`.
-    #[schemars(with = "Option<String>")]
-    idle_timeout: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel gets keepalive probes. Default:
-    /// `timeouts.keepalive`.
-    #[schemars(with = "Option<String>")]
-    keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left the upstream or went
-    /// into maintenance are closed. Default: `timeouts.removed_grace`.
-    #[schemars(with = "Option<String>")]
-    removed_grace: Option<Time>,
-    /// With `protocol = "tcp"`: begins each connection to an instance with the client's address,
-    /// as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
-    send_proxy_protocol: Option<ProxyProtocol>,
+table! {
+    /// How calls to a service are balanced, repeated and limited.
+    pub(crate) struct CallsLayer {
+        /// Whether instances are called over mutual TLS with certificates of the registry's CA, as
+        /// those behind an `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh. Needs
+        /// `service.name`, the identity of the caller. Default: only the instances that are
+        /// registered as `Connect.Native`.
+        pub(super) mesh: Option<bool>,
+        /// Time to establish a connection to an instance. Default: `timeouts.connect`.
+        connect_timeout: Option<Time>,
+        /// Time for an instance to start its response; it begins again while the request body
+        /// moves. Default: `timeouts.response_header`.
+        response_timeout: Option<Time>,
+        /// Time for one attempt, after which a repeatable request is also sent to another instance.
+        /// Default: `timeouts.per_try`.
+        try_timeout: Option<Time>,
+        /// Attempts of one request, the first included: 1 to 8. A request reaches applications at
+        /// most this often. Above 1, attempts that were not delivered do not count. Default: 3.
+        attempts: Option<u8>,
+        /// Statuses after which a repeatable request is sent to another instance, such as `[502,
+        /// 503, 504]`. Default: none.
+        retry_statuses: Option<Vec<u16>>,
+        /// Whether requests of every method may be repeated, not only those that are idempotent by
+        /// their method. Default: false.
+        retry_any_method: Option<bool>,
+        /// Retries in percent of the requests. Default: 20.
+        retry_share: Option<u8>,
+        /// Retries per second in addition to that share. Default: 10.
+        retries_per_second: Option<u32>,
+        /// Whether a repeatable request that takes longer than 95 % of the recent ones is also sent
+        /// to a second instance. Default: false.
+        hedge: Option<bool>,
+        /// Whether the number of concurrent requests adapts to the latency of the service; further
+        /// ones are refused. Default: false.
+        adaptive_limit: Option<bool>,
+        /// Concurrent requests to one instance; beyond that others are called. Default: no limit.
+        requests_max: Option<u32>,
+        /// Connections to one instance. Default: no limit.
+        connections_max: Option<u32>,
+        /// Requests that wait for a connection to one instance. Default: no limit.
+        pending_max: Option<u32>,
+        /// If fewer instances than this percentage are healthy, critical ones are called as well.
+        /// Default: 0, never.
+        panic_threshold: Option<u8>,
+        /// The number of instances that this sidecar calls, chosen so that all sidecars together
+        /// load the instances evenly. Default: all.
+        subset: Option<u32>,
+        /// Zone of this sidecar. Instances with this `zone` in their metadata, or in that of their
+        /// node, are preferred. Default: no preference.
+        pub(super) zone: Option<String>,
+        /// With a hash policy: the load of an instance in percent of its share, above which others
+        /// are called, such as 125. Default: no limit.
+        load_max: Option<u32>,
+        /// How long a new instance takes to get its full share. Default: at once.
+        slow_start: Option<Time>,
+        /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit.
+        /// Unused HTTP connections to instances are closed after this time or 20 s, whichever is
+        /// shorter. Default: `timeouts.tunnel_idle`.
+        idle_timeout: Option<Time>,
+        /// Time without a byte after which a TCP connection or tunnel gets keepalive probes.
+        /// Default: `timeouts.keepalive`.
+        keepalive: Option<Time>,
+        /// Time after which TCP connections and tunnels to an instance that left the upstream or
+        /// went into maintenance are closed. Default: `timeouts.removed_grace`.
+        removed_grace: Option<Time>,
+        /// With `protocol = "tcp"`: begins each connection to an instance with the client's
+        /// address, as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
+        send_proxy_protocol: Option<ProxyProtocol>,
+    }
 }
 
 impl CallsLayer {
-    pub(super) fn in_zone(zone: Option<String>) -> Self {
-        Self {
-            zone,
-            ..Self::default()
-        }
-    }
-
-    /// Merges two layers; values of this one take precedence.
-    pub(super) fn or(self, lower: CallsLayer) -> CallsLayer {
-        CallsLayer {
-            mesh: self.mesh.or(lower.mesh),
-            connect_timeout: self.connect_timeout.or(lower.connect_timeout),
-            response_timeout: self.response_timeout.or(lower.response_timeout),
-            try_timeout: self.try_timeout.or(lower.try_timeout),
-            attempts: self.attempts.or(lower.attempts),
-            retry_statuses: self.retry_statuses.or(lower.retry_statuses),
-            retry_any_method: self.retry_any_method.or(lower.retry_any_method),
-            retry_share: self.retry_share.or(lower.retry_share),
-            retries_per_second: self.retries_per_second.or(lower.retries_per_second),
-            hedge: self.hedge.or(lower.hedge),
-            adaptive_limit: self.adaptive_limit.or(lower.adaptive_limit),
-            requests_max: self.requests_max.or(lower.requests_max),
-            connections_max: self.connections_max.or(lower.connections_max),
-            pending_max: self.pending_max.or(lower.pending_max),
-            panic_threshold: self.panic_threshold.or(lower.panic_threshold),
-            subset: self.subset.or(lower.subset),
-            zone: self.zone.or(lower.zone),
-            load_max: self.load_max.or(lower.load_max),
-            slow_start: self.slow_start.or(lower.slow_start),
-            idle_timeout: self.idle_timeout.or(lower.idle_timeout),
-            keepalive: self.keepalive.or(lower.keepalive),
-            removed_grace: self.removed_grace.or(lower.removed_grace),
-            send_proxy_protocol: self.send_proxy_protocol.or(lower.send_proxy_protocol),
-        }
-    }
-
     /// Checks that each value of a `calls` table in the settings is in its range. `table` is the
     /// name by which error messages refer to that table.
     fn check(&self, table: &str) -> Result<(), Error> {
@@ -309,13 +277,15 @@ fn must_be(table: &str, key: &str, accepted: &str) -> Error {
 }
 
 /// When an instance is ejected: not called for a while after failures.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct EjectionConfig {
     /// Failed calls in a row that eject an instance.
     pub failures_max: u32,
     /// The duration of the first ejection; each further one is twice as long.
+    #[serde(serialize_with = "shown::time")]
     pub pause: Duration,
     /// The longest ejection.
+    #[serde(serialize_with = "shown::time")]
     pub pause_max: Duration,
     /// How many instances may be ejected at once for failed calls, in percent.
     pub share_max: u32,
@@ -335,25 +305,23 @@ impl Default for EjectionConfig {
     }
 }
 
-/// When an instance is ejected: not called for a while after failures. Applies to all services.
-#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct EjectionLayer {
-    /// Failed calls in a row that eject an instance, unless its peers fail alike; a refused
-    /// connection ejects it at once. Default: 5.
-    failures_max: Option<u32>,
-    /// The duration of the first ejection; each further one is twice as long. Default: `1s`.
-    #[schemars(with = "Option<String>")]
-    pause: Option<Time>,
-    /// The longest ejection. Default: `30s`.
-    #[schemars(with = "Option<String>")]
-    pause_max: Option<Time>,
-    /// How many instances may be ejected at once for failed calls, in percent. Default: 50.
-    share_max: Option<u32>,
-    /// Whether an instance that fails or hangs clearly more often than its peers is ejected, after
-    /// half of `failures_max` such calls at the earliest, and at first for five times `pause`.
-    /// `false` also ignores the verdicts of the registry. Default: true.
-    outliers: Option<bool>,
+table! {
+    /// When an instance is ejected: not called for a while after failures. Applies to all services.
+    pub(crate) struct EjectionLayer {
+        /// Failed calls in a row that eject an instance, unless its peers fail alike; a refused
+        /// connection ejects it at once. Default: 5.
+        failures_max: Option<u32>,
+        /// The duration of the first ejection; each further one is twice as long. Default: `1s`.
+        pause: Option<Time>,
+        /// The longest ejection. Default: `30s`.
+        pause_max: Option<Time>,
+        /// How many instances may be ejected at once for failed calls, in percent. Default: 50.
+        share_max: Option<u32>,
+        /// Whether an instance that fails or hangs clearly more often than its peers is ejected,
+        /// after half of `failures_max` such calls at the earliest, and at first for five times
+        /// `pause`. `false` also ignores the verdicts of the registry. Default: true.
+        outliers: Option<bool>,
+    }
 }
 
 impl EjectionLayer {

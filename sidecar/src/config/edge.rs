@@ -12,9 +12,10 @@ use super::address::{ListenAddress, all_addresses};
 use super::calls::{CallConfig, CallsLayer};
 use super::redirect::RedirectConfig;
 use super::route::{RouteConfig, RouteMatch};
+use super::table::table;
 use super::upstream::Protocol;
 use super::upstream_layer::UpstreamLayer;
-use super::value::{Listen, NumberOrText, Parsed, TextOrTable, address_text, non_empty_or};
+use super::value::{Listen, NumberOrText, Parsed, TextOrTable, address_text, schema_as};
 use crate::error::Error;
 
 /// The name under which an edge calls, unless the settings have another.
@@ -61,57 +62,119 @@ impl EdgeConfig {
     }
 }
 
-/// Ports for traffic from outside, and their routes to services.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct EdgeLayer {
-    /// Address of the HTTP routes; `:PORT` is that port on all addresses. Default: `:443` with
-    /// `cert_dir`, otherwise `:80`.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(super) listen: Option<Listen>,
-    /// Address that redirects plain HTTP to HTTPS, or `off`. Default: port 80 if `listen` has port
-    /// 443 and TLS, otherwise `off`.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(super) listen_http: Option<RedirectPort>,
-    /// Directory with the certificates and keys in PEM files, also one level below it. Changes
-    /// take effect within seconds. Default: no TLS.
-    pub(super) cert_dir: Option<PathBuf>,
-    /// The routes, each as a text such as `shop.example.com/api=api,strip`, or as a table. Default:
-    /// the listeners of the `ingress-gateway` entry with the name of `service`.
-    #[serde(default)]
-    pub(super) routes: Vec<TextOrTable<RouteConfig, RouteLong>>,
-    /// Routes that redirect with status 308, each as a text such as `www.example.com=example.com`.
-    /// Default: none.
-    #[serde(default)]
-    #[schemars(with = "Vec<String>")]
-    pub(super) redirects: Vec<Parsed<RedirectConfig>>,
-    /// IP address at which the listeners of that entry are opened. Default: all addresses.
-    #[schemars(with = "Option<String>")]
-    pub(super) bind: Option<IpAddr>,
-    /// Addresses or networks of proxies in front of the edge, whose forwarding headers are
-    /// believed. Default: none.
-    #[serde(default)]
-    #[schemars(with = "Vec<String>")]
-    pub(super) trusted_proxies: Vec<Parsed<Network>>,
-    /// Addresses or networks of load balancers that begin each connection with a header of the
-    /// PROXY protocol. Default: none.
-    #[serde(default)]
-    #[schemars(with = "Vec<String>")]
-    pub(super) proxy_protocol_from: Vec<Parsed<Network>>,
-    /// Open connections of one client; a further one replaces an idle one, or is closed. Default:
-    /// 1000, and at most a tenth of `connections_max`.
-    pub(super) client_connections_max: Option<u32>,
-    /// Requests that one client has in flight; further ones get status 429. Default: 1000.
-    pub(super) client_requests_max: Option<u32>,
+table! {
+    /// Ports for traffic from outside, and their routes to services.
+    #[derive(clap::Args)]
+    pub(crate) struct EdgeLayer {
+        /// The routes, each as a text such as `shop.example.com/api=api,strip`, or as a table.
+        /// Default: the listeners of the `ingress-gateway` entry with the name of `service`.
+        #[serde(default)]
+        #[arg(
+            long = "route", value_name = "ROUTE", env = "CALLBOARD_SIDECAR_ROUTES",
+            value_delimiter = ';',
+            help = "Route to a service, repeatable: HOST[/PATH]=SERVICE[,strip], or \
+                :PORT=SERVICE for TCP",
+            long_help = "Route to a service, repeatable: HOST[/PATH]=SERVICE[,strip], or \
+                :PORT=SERVICE for TCP\n\n\
+                HOST may be *.example.com, or * for every host. With strip, PATH is removed \
+                from requests. SERVICE takes the settings of --upstream, such as \
+                policy=round-robin.\n\n\
+                Without a route, the edge follows the ingress-gateway entry with the name of \
+                --service."
+        )]
+        pub(super) routes: Vec<TextOrTable<RouteConfig, RouteLong>>,
+
+        /// Routes that redirect with status 308, each as a text such as
+        /// `www.example.com=example.com`. Default: none.
+        #[serde(default)]
+        #[arg(
+            long = "redirect", value_name = "FROM=TO", env = "CALLBOARD_SIDECAR_REDIRECTS",
+            value_delimiter = ';',
+            help = "Route that redirects, such as www.example.com=example.com or /old=/new; \
+                repeatable"
+        )]
+        pub(super) redirects: Vec<Parsed<RedirectConfig>>,
+
+        /// Address of the HTTP routes; `:PORT` is that port on all addresses. Default: `:443` with
+        /// `cert_dir`, otherwise `:80`.
+        #[arg(
+            long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_LISTEN",
+            help = "Address of the HTTP routes; :PORT is on all addresses [default: :443 \
+                with --cert-dir, else :80]"
+        )]
+        pub(super) listen: Option<Listen>,
+
+        /// Address that redirects plain HTTP to HTTPS, or `off`. Default: port 80 if `listen` has
+        /// port 443 and TLS, otherwise `off`.
+        #[arg(
+            long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_LISTEN_HTTP",
+            help = "Address that redirects plain HTTP to HTTPS, or off [default: port 80 \
+                beside port 443]"
+        )]
+        pub(super) listen_http: Option<RedirectPort>,
+
+        /// Directory with the certificates and keys in PEM files, also one level below it. Changes
+        /// take effect within seconds. Default: no TLS.
+        #[arg(
+            long, value_name = "DIR", env = "CALLBOARD_SIDECAR_CERT_DIR",
+            help = "Directory with certificates and keys, as certbot, lego or a Kubernetes \
+                Secret lay them out"
+        )]
+        pub(super) cert_dir: Option<PathBuf>,
+
+        /// IP address at which the listeners of that entry are opened. Default: all addresses.
+        #[schemars(with = "Option<String>")]
+        #[arg(
+            long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_BIND",
+            help = "Address for the listeners of an ingress-gateway entry [default: all addresses]"
+        )]
+        pub(super) bind: Option<IpAddr>,
+
+        /// Addresses or networks of proxies in front of the edge, whose forwarding headers are
+        /// believed. Default: none.
+        #[serde(default)]
+        #[arg(
+            long = "trusted-proxy", value_name = "NETWORK",
+            env = "CALLBOARD_SIDECAR_TRUSTED_PROXIES", value_delimiter = ',',
+            help = "Address or network of a proxy whose X-Forwarded-For and -Proto are \
+                believed, repeatable"
+        )]
+        pub(super) trusted_proxies: Vec<Parsed<Network>>,
+
+        /// Addresses or networks of load balancers that begin each connection with a header of the
+        /// PROXY protocol. Default: none.
+        #[serde(default)]
+        #[arg(
+            long, value_name = "NETWORK", env = "CALLBOARD_SIDECAR_PROXY_PROTOCOL_FROM",
+            value_delimiter = ',',
+            help = "Address or network of a load balancer that sends the PROXY protocol, \
+                repeatable"
+        )]
+        pub(super) proxy_protocol_from: Vec<Parsed<Network>>,
+
+        /// Open connections of one client; a further one replaces an idle one, or is closed.
+        /// Default: 1000, and at most a tenth of `connections_max`.
+        #[arg(
+            long, value_name = "COUNT", env = "CALLBOARD_SIDECAR_CLIENT_CONNECTIONS_MAX",
+            help = "Open connections of one client [default: 1000]"
+        )]
+        pub(super) client_connections_max: Option<u32>,
+
+        /// Requests that one client has in flight; further ones get status 429. Default: 1000.
+        #[arg(
+            long, value_name = "COUNT", env = "CALLBOARD_SIDECAR_CLIENT_REQUESTS_MAX",
+            help = "Requests that one client has in flight [default: 1000]"
+        )]
+        pub(super) client_requests_max: Option<u32>,
+    }
 }
 
 /// A route to a service.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RouteLong {
     /// The requests that it takes: a host, the beginning of a path, or both, such as
     /// `*.example.com/api`. With `:PORT` or `ADDRESS:PORT`, it takes TCP connections there.
-    #[schemars(with = "String")]
     from: Parsed<RouteMatch>,
     /// Whether the path of `from` is removed from requests. Default: false.
     #[serde(default)]
@@ -143,6 +206,8 @@ impl<'de> Deserialize<'de> for RedirectPort {
     }
 }
 
+schema_as!(RedirectPort => NumberOrText);
+
 /// A network, or one address.
 #[derive(Debug, Clone)]
 pub(crate) struct Network(pub(super) IpNet);
@@ -164,22 +229,6 @@ impl FromStr for Network {
 }
 
 impl EdgeLayer {
-    /// Merges two layers; values of this one take precedence.
-    pub(super) fn or(self, lower: EdgeLayer) -> EdgeLayer {
-        EdgeLayer {
-            listen: self.listen.or(lower.listen),
-            listen_http: self.listen_http.or(lower.listen_http),
-            cert_dir: self.cert_dir.or(lower.cert_dir),
-            routes: non_empty_or(self.routes, lower.routes),
-            redirects: non_empty_or(self.redirects, lower.redirects),
-            bind: self.bind.or(lower.bind),
-            trusted_proxies: non_empty_or(self.trusted_proxies, lower.trusted_proxies),
-            proxy_protocol_from: non_empty_or(self.proxy_protocol_from, lower.proxy_protocol_from),
-            client_connections_max: self.client_connections_max.or(lower.client_connections_max),
-            client_requests_max: self.client_requests_max.or(lower.client_requests_max),
-        }
-    }
-
     /// Validates the `edge` table, and fills in its defaults. `general` is the top-level `calls`
     /// table as it was written, and `calls` is the same with defaults.
     pub(super) fn finish(

@@ -3,61 +3,112 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::address::ListenAddress;
 use super::service::{Role, missing_port};
 use super::settings::{InboundConfig, ServiceConfig};
+use super::table::table;
 use super::trusted_edge::TrustedEdge;
 use super::upstream::Protocol;
-use super::value::{Listen, NumberOrText, Parsed, ProxyProtocol, address_text};
+use super::value::{Listen, NumberOrText, Parsed, ProxyProtocol, address_text, schema_as};
 use crate::error::Error;
 
-/// A port in front of the local application: it limits requests, tells callers the load, and lets
-/// requests in flight finish in a drain.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct InboundLayer {
-    /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on all addresses.
-    /// Default: `auto` with `service.port = "auto"`, `protocol`, `requests_max`, `mesh` or `expose`;
-    /// otherwise no such port.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(super) listen: Option<InboundAddress>,
-    /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is registered,
-    /// so that callers follow it. Default: what `service-defaults` say, else HTTP.
-    #[schemars(with = "Option<String>")]
-    pub(super) protocol: Option<Parsed<Protocol>>,
-    /// Concurrent requests; further ones are refused with 503, and their callers try another
-    /// instance. Default: no limit.
-    pub(super) requests_max: Option<u32>,
-    /// Whether callers need a certificate of the registry's CA, and the permission of its
-    /// intentions. Default: false.
-    #[serde(default)]
-    pub(super) mesh: bool,
-    /// With `mesh`: exact paths whose GET and HEAD need no certificate, such as `/metrics`.
-    /// Default: none.
-    #[serde(default)]
-    pub(super) expose: Vec<String>,
-    /// With `mesh`: whether the application may also listen on the address of its host, because a
-    /// firewall closes its port. Default: false; `callboard status` then lists an open port.
-    #[serde(default)]
-    pub(super) allow_open_port: bool,
-    /// The edges that are left out of `X-Forwarded-For`, so that it ends with their visitor: names
-    /// of services in the mesh, and networks outside it. Default: `edge`, 127.0.0.1 and `::1`.
-    #[schemars(with = "Option<Vec<String>>")]
-    pub(super) trusted_edges: Option<Vec<Parsed<TrustedEdge>>>,
-    /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on
-    /// 127.0.0.1, or on `::1` if a check finds it only there.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(super) application: Option<Listen>,
-    /// Whether connections begin with a header of the PROXY protocol, as load balancers send it:
-    /// the log then has the address of the client. Default: false.
-    #[serde(default)]
-    pub(super) accept_proxy_protocol: bool,
-    /// With `protocol = "tcp"`: begins each connection to the application with the client's
-    /// address, as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
-    pub(super) send_proxy_protocol: Option<ProxyProtocol>,
+table! {
+    /// A port in front of the local application: it limits requests, tells callers the load, and
+    /// lets requests in flight finish in a drain.
+    #[derive(clap::Args)]
+    pub(crate) struct InboundLayer {
+        /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on all
+        /// addresses. Default: `auto` with `service.port = "auto"`, `protocol`, `requests_max`,
+        /// `mesh` or `expose`; otherwise no such port.
+        #[arg(
+            id = "inbound", long = "inbound", value_name = "ADDRESS:PORT",
+            env = "CALLBOARD_SIDECAR_INBOUND", help_heading = "Inbound port",
+            help = "Accept the application's callers at this address, which is registered \
+                instead of its port; auto is a free port on all addresses [default: auto \
+                with --port auto or a flag below]"
+        )]
+        pub(super) listen: Option<InboundAddress>,
+
+        /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is
+        /// registered, so that callers follow it. Default: what `service-defaults` say, else HTTP.
+        #[arg(
+            long, value_name = "PROTOCOL", env = "CALLBOARD_SIDECAR_PROTOCOL",
+            help_heading = "Inbound port",
+            help = "Protocol of the application, which callers follow: http, http1, http2, \
+                grpc or tcp [default: what service-defaults say, else HTTP]"
+        )]
+        pub(super) protocol: Option<Parsed<Protocol>>,
+
+        /// Whether callers need a certificate of the registry's CA, and the permission of its
+        /// intentions. Default: false.
+        #[serde(default)]
+        #[arg(
+            long, help_heading = "Inbound port",
+            help = "Require mutual TLS and an intention from callers; without a port, wait \
+                for the certificate for calls"
+        )]
+        pub(super) mesh: bool,
+
+        /// With `mesh`: whether the application may also listen on the address of its host, because
+        /// a firewall closes its port. Default: false; `callboard status` then lists an open port.
+        #[serde(default)]
+        #[arg(
+            long, help_heading = "Inbound port",
+            help = "With --mesh: do not report an application that listens on all addresses, \
+                because a firewall closes its port"
+        )]
+        pub(super) allow_open_port: bool,
+
+        /// With `mesh`: exact paths whose GET and HEAD need no certificate, such as `/metrics`.
+        /// Default: none.
+        #[serde(default)]
+        #[arg(
+            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_EXPOSE", value_delimiter = ',',
+            help_heading = "Inbound port",
+            help = "With --mesh: path whose GET needs no certificate, such as /metrics; repeatable"
+        )]
+        pub(super) expose: Vec<String>,
+
+        /// The edges that are left out of `X-Forwarded-For`, so that it ends with their visitor:
+        /// names of services in the mesh, and networks outside it. Default: `edge`, 127.0.0.1 and
+        /// `::1`.
+        #[arg(
+            long = "trusted-edge", value_name = "NAME|NETWORK",
+            env = "CALLBOARD_SIDECAR_TRUSTED_EDGES", value_delimiter = ',',
+            help_heading = "Inbound port",
+            help = "Edge to leave out of X-Forwarded-For: its name in the mesh, or else its \
+                network; repeatable [default: edge, and loopback]"
+        )]
+        pub(super) trusted_edges: Option<Vec<Parsed<TrustedEdge>>>,
+
+        /// Concurrent requests; further ones are refused with 503, and their callers try another
+        /// instance. Default: no limit.
+        #[arg(
+            long, value_name = "COUNT", env = "CALLBOARD_SIDECAR_REQUESTS_MAX",
+            help_heading = "Inbound port",
+            help = "Concurrent requests; callers send further ones to another instance \
+                [default: no limit]"
+        )]
+        pub(super) requests_max: Option<u32>,
+
+        /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port`
+        /// on 127.0.0.1, or on `::1` if a check finds it only there.
+        #[arg(skip)]
+        pub(super) application: Option<Listen>,
+
+        /// Whether connections begin with a header of the PROXY protocol, as load balancers send
+        /// it: the log then has the address of the client. Default: false.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(super) accept_proxy_protocol: bool,
+
+        /// With `protocol = "tcp"`: begins each connection to the application with the client's
+        /// address, as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
+        #[arg(skip)]
+        pub(super) send_proxy_protocol: Option<ProxyProtocol>,
+    }
 }
 
 /// Where the inbound port listens. Unlike the other ports, a free one is not on loopback.
@@ -86,25 +137,9 @@ impl<'de> Deserialize<'de> for InboundAddress {
     }
 }
 
-impl InboundLayer {
-    /// Merges the flags with a lower layer, which alone can have the settings without a flag.
-    pub(super) fn or(self, lower: Self) -> Self {
-        Self {
-            listen: self.listen.or(lower.listen),
-            protocol: self.protocol.or(lower.protocol),
-            requests_max: self.requests_max.or(lower.requests_max),
-            trusted_edges: self.trusted_edges.or(lower.trusted_edges),
-            mesh: self.mesh || lower.mesh,
-            allow_open_port: self.allow_open_port || lower.allow_open_port,
-            expose: if self.expose.is_empty() {
-                lower.expose
-            } else {
-                self.expose
-            },
-            ..lower
-        }
-    }
+schema_as!(InboundAddress => NumberOrText);
 
+impl InboundLayer {
     /// Validates the `inbound` table, which configures the port in front of the local application,
     /// and fills in its defaults. Returns `None` if the application has no such port.
     pub(super) fn finish(self, role: &Role) -> Result<Option<InboundConfig>, Error> {

@@ -1,14 +1,11 @@
 //! One layer of settings, with every value optional: from a file, the flags or the environment.
 //!
-//! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only
-//! place for defaults.
+//! Each setting is declared in its table, here or in the file of that table. Layers are merged with
+//! [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only place for defaults.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use callboard::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use super::address::ListenAddress;
 use super::calls::{CallsLayer, EjectionLayer};
@@ -17,150 +14,219 @@ use super::edge::{self, EdgeLayer};
 use super::inbound::InboundLayer;
 use super::log::LogLayer;
 use super::service::{Role, ServiceLayer};
-use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig, Timeouts};
+use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig};
+use super::table::{Added, Setting as _, table};
+use super::timeouts::TimeoutsLayer;
 use super::upstream::Policy;
 use super::upstream_layer::UpstreamLayer;
-use super::value::{Listen, NumberOrText, Parsed, Time, non_empty_or};
+use super::value::{Listen, Parsed};
 use crate::error::Error;
 
 const DEFAULT_DOMAIN: &str = "consul";
 const DEFAULT_OUTBOUND_SERVICES: usize = 1_024;
 
-/// The settings of a sidecar. Flags and environment variables take precedence.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Layer {
-    /// Addresses of control nodes or Consul agents. Default: `["http://127.0.0.1:8500"]`.
-    #[serde(default)]
-    pub(crate) control: Vec<String>,
-    #[serde(skip)]
-    pub(crate) token: Option<String>,
-    /// File with the token for the control nodes. A replaced file takes effect without a reload.
-    pub(crate) token_file: Option<PathBuf>,
-    /// Auth method for a login, whose token takes the place of any other. Default: no login.
-    pub(crate) auth_method: Option<String>,
-    /// File with the bearer token for that login. Default: the token of the pod's service account.
-    pub(crate) bearer_token_file: Option<PathBuf>,
-    /// Whether the settings that are not set come from the Kubernetes pod. Default: false.
-    #[serde(default)]
-    pub(crate) pod: bool,
-    /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default:
-    /// false.
-    #[serde(default)]
-    pub(crate) drain_hooks: bool,
-    /// Datacenter to query. Default: the control node's datacenter.
-    pub(crate) datacenter: Option<String>,
-    /// Directory for the last known catalog and the mesh identity with its key, for a start
-    /// without a control node.
-    pub(crate) cache_dir: Option<PathBuf>,
-    /// The local application.
-    #[serde(default)]
-    pub(crate) service: ServiceLayer,
-    /// A port in front of that application, which is registered instead of the application's own.
-    #[serde(default)]
-    pub(crate) inbound: InboundLayer,
-    /// Ports for traffic from outside. With this table the sidecar is an edge, whose `service.name`
-    /// is `edge` by default.
-    pub(crate) edge: Option<EdgeLayer>,
-    /// Services with a local port of their own.
-    #[serde(default)]
-    pub(crate) upstreams: Vec<UpstreamLayer>,
-    /// How calls are balanced, repeated and limited, for all services that do not say otherwise.
-    #[serde(default)]
-    pub(crate) calls: CallsLayer,
-    /// When an instance is ejected.
-    #[serde(default)]
-    pub(crate) ejection: EjectionLayer,
-    /// Shared port for all services, which a request names by its host or by the first segment of
-    /// its path. With `auto`, `run` passes a free one to the application. Default: no such port.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(crate) outbound: Option<Listen>,
-    /// Balancing policy for services called through the shared port. Default: `prequal`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) outbound_policy: Option<Parsed<Policy>>,
-    /// Whether the shared port, as `http_proxy` or `https_proxy`, passes on requests for hosts
-    /// outside the catalog, for clients on loopback. Default: false.
-    #[serde(default)]
-    pub(crate) outbound_pass_outside: bool,
-    /// Services open at once for the shared port. Default: 1024.
-    pub(crate) outbound_services_max: Option<usize>,
-    /// Domain of the service names on the shared port. Default: `consul`.
-    pub(crate) domain: Option<String>,
-    /// Address of the admin port. Default: `127.0.0.1:0`, any free port.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(crate) admin: Option<Listen>,
-    /// Worker threads. Default: 1.
-    pub(crate) threads: Option<usize>,
-    /// Open client connections; a further one replaces an idle one, or waits. Default: 10000.
-    pub(crate) connections_max: Option<usize>,
-    /// The access log.
-    #[serde(default)]
-    pub(crate) access_log: LogLayer,
-    /// Starts a trace for each request without a `traceparent` header, and marks this percentage
-    /// of them as sampled. Default: no trace is started; existing ones are always passed on.
-    pub(crate) trace_sample: Option<u8>,
-    /// Time limits.
-    #[serde(default)]
-    pub(crate) timeouts: TimeoutsLayer,
-}
+table! {
+    /// The settings of a sidecar. Flags and environment variables take precedence.
+    #[derive(clap::Args)]
+    pub(crate) struct Layer {
+        /// Addresses of control nodes or Consul agents. Default: `["http://127.0.0.1:8500"]`.
+        #[serde(default)]
+        #[arg(
+            long, value_name = "URL", env = "CALLBOARD_HTTP_ADDR", value_delimiter = ',',
+            help = "Address of a control node, repeatable [env also: CONSUL_HTTP_ADDR] \
+                [default: http://127.0.0.1:8500]"
+        )]
+        pub(crate) control: Vec<String>,
 
-/// Time limits. None limits a whole exchange, because streams may be endless.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TimeoutsLayer {
-    /// Time to establish a connection to an instance. Default: `2s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) connect: Option<Time>,
-    /// Time for a client to send the head of a request. Default: `30s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) request_header: Option<Time>,
-    /// Time for an instance to start its response; it begins again while the request body moves.
-    /// Default: `1m`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) response_header: Option<Time>,
-    /// Time for one attempt, after which a repeatable request is also sent to another instance.
-    /// Default: no limit.
-    #[schemars(with = "Option<String>")]
-    pub(crate) per_try: Option<Time>,
-    /// Time after which an idle HTTP client connection is closed, or an idle tunnel that one side
-    /// has closed. Default: `10m`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) idle: Option<Time>,
-    /// Time that a body may stand still: a response that the instance stops sending, or the client
-    /// stops reading. Default: the value of `idle`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) stream_idle: Option<Time>,
-    /// Time that a gRPC response may stand still; `0s` is no limit. Default: `stream_idle` or
-    /// `idle` if one is set, otherwise no limit.
-    #[schemars(with = "Option<String>")]
-    pub(crate) grpc_idle: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit.
-    /// Default: `idle` if that is set, otherwise no limit.
-    #[schemars(with = "Option<String>")]
-    pub(crate) tunnel_idle: Option<Time>,
-    /// Time without a byte after which both sides of a TCP connection or tunnel get keepalive
-    /// probes: `1s` to `9h`, or `0s` for none. Default: `1m`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left their upstream or went
-    /// into maintenance are closed. Default: `30s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) removed_grace: Option<Time>,
-    /// After SIGUSR2: time for which the old process serves its connections. It ends at most
-    /// `drain` later. Default: `15m`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) handover: Option<Time>,
-    /// Time that the first request to a service waits for its instances. Default: `3s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) discover: Option<Time>,
-    /// During shutdown: time between reporting critical and closing the inbound port. Default:
-    /// `2s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) settle: Option<Time>,
-    /// During shutdown: time for requests in flight to finish and, with `run`, for the application
-    /// to exit. Default: `30s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) drain: Option<Time>,
+        #[serde(skip)]
+        #[arg(skip)]
+        pub(crate) token: Option<String>,
+
+        /// File with the token for the control nodes. A replaced file takes effect without a
+        /// reload.
+        #[arg(
+            long, value_name = "FILE", env = "CALLBOARD_HTTP_TOKEN_FILE",
+            help = "File with the token for the control node [env also: \
+                CALLBOARD_HTTP_TOKEN, CONSUL_HTTP_TOKEN]"
+        )]
+        pub(crate) token_file: Option<PathBuf>,
+
+        /// Auth method for a login, whose token takes the place of any other. Default: no login.
+        #[arg(
+            long, value_name = "NAME", env = "CALLBOARD_SIDECAR_AUTH_METHOD",
+            help = "Obtain the token by a login with this auth method"
+        )]
+        pub(crate) auth_method: Option<String>,
+
+        /// File with the bearer token for that login. Default: the token of the pod's service
+        /// account.
+        #[arg(
+            long, value_name = "FILE", env = "CALLBOARD_SIDECAR_BEARER_TOKEN_FILE",
+            help = "File with the bearer token for that login [default: the token of the \
+                pod's service account]"
+        )]
+        pub(crate) bearer_token_file: Option<PathBuf>,
+
+        /// Datacenter to query. Default: the control node's datacenter.
+        #[arg(
+            long, value_name = "NAME", env = "CALLBOARD_SIDECAR_DATACENTER",
+            help = "Datacenter to query"
+        )]
+        pub(crate) datacenter: Option<String>,
+
+        /// Directory for the last known catalog and the mesh identity with its key, for a start
+        /// without a control node.
+        #[arg(
+            long, value_name = "DIR", env = "CALLBOARD_SIDECAR_CACHE_DIR",
+            help = "Directory for the last known catalog, used when no control node is \
+                available at the start"
+        )]
+        pub(crate) cache_dir: Option<PathBuf>,
+
+        /// The local application.
+        #[serde(default)]
+        #[command(flatten)]
+        pub(crate) service: ServiceLayer,
+
+        /// A port in front of that application, which is registered instead of the application's
+        /// own.
+        #[serde(default)]
+        #[command(flatten)]
+        pub(crate) inbound: InboundLayer,
+
+        /// Whether the settings that are not set come from the Kubernetes pod. Default: false.
+        #[serde(default)]
+        #[arg(
+            long, help_heading = "Local application",
+            help = "In Kubernetes: take the name, node, address and login from the pod, and \
+                use the ports 21000 and 9102 with --drain-hooks, unless other settings say \
+                otherwise"
+        )]
+        pub(crate) pod: bool,
+
+        /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default:
+        /// false.
+        #[serde(default)]
+        #[arg(
+            long, help_heading = "Local application",
+            help = "Serve /drain and /drained at the admin port, for the preStop hooks of a pod"
+        )]
+        pub(crate) drain_hooks: bool,
+
+        /// Ports for traffic from outside. With this table the sidecar is an edge, whose
+        /// `service.name` is `edge` by default.
+        #[arg(skip)]
+        pub(crate) edge: Option<EdgeLayer>,
+
+        /// Services with a local port of their own.
+        #[serde(default)]
+        #[arg(
+            long = "upstream", value_name = "UPSTREAM", env = "CALLBOARD_SIDECAR_UPSTREAMS",
+            value_delimiter = ';', help_heading = "Calls",
+            help = "Local port for a service, repeatable: NAME[=ADDRESS:PORT][,SETTING]",
+            long_help = "Local port for a service, repeatable: \
+                NAME[=ADDRESS:PORT][,SETTING]...\n\n\
+                Without an address the port is a free one, which `run` passes to the \
+                application in NAME_URL, NAME_ADDR, NAME_HOST and NAME_PORT.\n\n\
+                Settings: protocol=http|http1|http2|grpc|tcp, policy=POLICY, tag=TAG, \
+                filter=EXPRESSION, query=PREPARED_QUERY, port=NAMED_PORT, name=NAME, tls, \
+                tls-ca=FILE, tls-name=HOST, idle-timeout=TIME, keepalive=TIME, \
+                removed-grace=TIME, start-empty\n\n\
+                POLICY is round-robin, weighted, random, least-request, peak-ewma, prequal, \
+                or hash, ring-hash or maglev with :header=NAME, :path or :source"
+        )]
+        pub(crate) upstreams: Vec<UpstreamLayer>,
+
+        /// How calls are balanced, repeated and limited, for all services that do not say
+        /// otherwise.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(crate) calls: CallsLayer,
+
+        /// When an instance is ejected.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(crate) ejection: EjectionLayer,
+
+        /// Shared port for all services, which a request names by its host or by the first segment
+        /// of its path. With `auto`, `run` passes a free one to the application. Default: no such
+        /// port.
+        #[arg(
+            long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_OUTBOUND",
+            help_heading = "Calls",
+            help = "Shared port for all services, called as /NAME/PATH, as NAME.localhost or \
+                as http_proxy; with auto, `run` passes a free one in SERVICES_URL"
+        )]
+        pub(crate) outbound: Option<Listen>,
+
+        /// Whether the shared port, as `http_proxy` or `https_proxy`, passes on requests for hosts
+        /// outside the catalog, for clients on loopback. Default: false.
+        #[serde(default)]
+        #[arg(
+            long, help_heading = "Calls",
+            help = "As http_proxy or https_proxy, pass on requests for hosts outside the \
+                catalog, from loopback only"
+        )]
+        pub(crate) outbound_pass_outside: bool,
+
+        /// Balancing policy for services called through the shared port. Default: `prequal`.
+        #[arg(
+            long, value_name = "POLICY", env = "CALLBOARD_SIDECAR_OUTBOUND_POLICY",
+            help_heading = "Calls",
+            help = "Balancing policy for services called through the shared port [default: \
+                prequal]"
+        )]
+        pub(crate) outbound_policy: Option<Parsed<Policy>>,
+
+        /// Services open at once for the shared port. Default: 1024.
+        #[arg(skip)]
+        pub(crate) outbound_services_max: Option<usize>,
+
+        /// Domain of the service names on the shared port. Default: `consul`.
+        #[arg(
+            long, value_name = "DOMAIN", env = "CALLBOARD_SIDECAR_DOMAIN", help_heading = "Calls",
+            help = "Domain of the service names on the shared port [default: consul]"
+        )]
+        pub(crate) domain: Option<String>,
+
+        /// The access log.
+        #[serde(default)]
+        #[command(flatten)]
+        pub(crate) access_log: LogLayer,
+
+        /// Starts a trace for each request without a `traceparent` header, and marks this
+        /// percentage of them as sampled. Default: no trace is started; existing ones are always
+        /// passed on.
+        #[arg(
+            long, value_name = "PERCENT", env = "CALLBOARD_SIDECAR_TRACE_SAMPLE",
+            help_heading = "Logs and traces",
+            help = "Start a trace for each request without one, and sample this percentage of them"
+        )]
+        pub(crate) trace_sample: Option<u8>,
+
+        /// Address of the admin port. Default: `127.0.0.1:0`, any free port.
+        #[arg(
+            long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_ADMIN",
+            help = "Address of /ready, /live, /metrics and /events [default: 127.0.0.1:0]"
+        )]
+        pub(crate) admin: Option<Listen>,
+
+        /// Worker threads. Default: 1.
+        #[arg(
+            long, value_name = "COUNT", env = "CALLBOARD_SIDECAR_THREADS",
+            help = "Worker threads [default: 1]"
+        )]
+        pub(crate) threads: Option<usize>,
+
+        /// Open client connections; a further one replaces an idle one, or waits. Default: 10000.
+        #[arg(skip)]
+        pub(crate) connections_max: Option<usize>,
+
+        /// Time limits.
+        #[serde(default)]
+        #[command(flatten)]
+        pub(crate) timeouts: TimeoutsLayer,
+    }
 }
 
 impl Layer {
@@ -194,48 +260,28 @@ impl Layer {
     }
 
     /// Merges the settings of two sources, such as the flags and the file. A value that is set in
-    /// `self` takes precedence over the one in `lower`. Lists replace each other and are not
-    /// joined.
-    pub(crate) fn or(self, lower: Layer) -> Layer {
+    /// `self` takes precedence over the one in `lower`.
+    pub(crate) fn or(mut self, mut lower: Layer) -> Layer {
         // `token` and `token_file` are two forms of one setting, so take both from the same layer.
         // Otherwise a lower layer's file could override an upper layer's token.
-        let (token, token_file) = match (&self.token, &self.token_file) {
-            (None, None) => (lower.token, lower.token_file),
-            _ => (self.token, self.token_file),
-        };
-
-        Layer {
-            control: non_empty_or(self.control, lower.control),
-            token,
-            token_file,
-            auth_method: self.auth_method.or(lower.auth_method),
-            bearer_token_file: self.bearer_token_file.or(lower.bearer_token_file),
-            pod: self.pod || lower.pod,
-            drain_hooks: self.drain_hooks || lower.drain_hooks,
-            datacenter: self.datacenter.or(lower.datacenter),
-            cache_dir: self.cache_dir.or(lower.cache_dir),
-            service: self.service.or(lower.service),
-            inbound: self.inbound.or(lower.inbound),
-            edge: match (self.edge, lower.edge) {
-                (Some(upper), Some(lower)) => Some(upper.or(lower)),
-                (upper, lower) => upper.or(lower),
-            },
-            upstreams: non_empty_or(self.upstreams, lower.upstreams),
-            calls: self.calls.or(lower.calls),
-            // This can be set only in the file, which is the lowest layer.
-            ejection: lower.ejection,
-            access_log: self.access_log.or(lower.access_log),
-            trace_sample: self.trace_sample.or(lower.trace_sample),
-            outbound: self.outbound.or(lower.outbound),
-            outbound_pass_outside: self.outbound_pass_outside || lower.outbound_pass_outside,
-            outbound_policy: self.outbound_policy.or(lower.outbound_policy),
-            outbound_services_max: self.outbound_services_max.or(lower.outbound_services_max),
-            domain: self.domain.or(lower.domain),
-            admin: self.admin.or(lower.admin),
-            threads: self.threads.or(lower.threads),
-            connections_max: self.connections_max.or(lower.connections_max),
-            timeouts: self.timeouts.or(lower.timeouts),
+        if self.token.is_some() || self.token_file.is_some() {
+            lower.token = None;
+            lower.token_file = None;
         }
+        // This table may be missing, but it is still merged key by key.
+        if let Some(edge) = self.edge.take() {
+            self.edge = Some(edge.merge(lower.edge.take().unwrap_or_default()));
+        }
+        self.merge(lower)
+    }
+
+    /// Returns the settings that are set, and for which [`Config`] has no field.
+    pub(super) fn added_settings(&self) -> Vec<Added> {
+        let of_edge = self
+            .edge
+            .iter()
+            .flat_map(|edge| Added::within("edge", edge));
+        self.added().into_iter().chain(of_edge).collect()
     }
 
     /// Turns the merged flags, environment and settings file into the sidecar's `Config`: fills in
@@ -249,7 +295,7 @@ impl Layer {
             None => (self.token, None),
         };
         let control = ControlConfig {
-            servers: non_empty_or(self.control, defaults.control.servers),
+            servers: self.control.merge(defaults.control.servers),
             token,
             token_file,
             login: login(self.auth_method, self.bearer_token_file)?,
@@ -363,55 +409,5 @@ fn login(
             "bearer_token_file is given, but no auth_method",
         )),
         (None, None) => Ok(None),
-    }
-}
-
-fn duration_or(time: Option<Time>, default: Duration) -> Duration {
-    time.map_or(default, Time::duration)
-}
-
-impl TimeoutsLayer {
-    fn or(self, lower: TimeoutsLayer) -> TimeoutsLayer {
-        TimeoutsLayer {
-            connect: self.connect.or(lower.connect),
-            request_header: self.request_header.or(lower.request_header),
-            response_header: self.response_header.or(lower.response_header),
-            per_try: self.per_try.or(lower.per_try),
-            idle: self.idle.or(lower.idle),
-            stream_idle: self.stream_idle.or(lower.stream_idle),
-            grpc_idle: self.grpc_idle.or(lower.grpc_idle),
-            tunnel_idle: self.tunnel_idle.or(lower.tunnel_idle),
-            keepalive: self.keepalive.or(lower.keepalive),
-            removed_grace: self.removed_grace.or(lower.removed_grace),
-            handover: self.handover.or(lower.handover),
-            discover: self.discover.or(lower.discover),
-            settle: self.settle.or(lower.settle),
-            drain: self.drain.or(lower.drain),
-        }
-    }
-
-    fn finish(self) -> Timeouts {
-        // A specific idle time that is not set follows the more general one, if that is set.
-        let stream_idle = self.stream_idle.or(self.idle);
-        let grpc_idle = self.grpc_idle.or(stream_idle);
-        let tunnel_idle = self.tunnel_idle.or(self.idle);
-
-        let defaults = Timeouts::default();
-        Timeouts {
-            connect: duration_or(self.connect, defaults.connect),
-            request_header: duration_or(self.request_header, defaults.request_header),
-            response_header: duration_or(self.response_header, defaults.response_header),
-            per_try: self.per_try.map(Time::duration).or(defaults.per_try),
-            idle: duration_or(self.idle, defaults.idle),
-            stream_idle: duration_or(stream_idle, defaults.stream_idle),
-            grpc_idle: duration_or(grpc_idle, defaults.grpc_idle),
-            tunnel_idle: duration_or(tunnel_idle, defaults.tunnel_idle),
-            keepalive: duration_or(self.keepalive, defaults.keepalive),
-            removed_grace: duration_or(self.removed_grace, defaults.removed_grace),
-            handover: duration_or(self.handover, defaults.handover),
-            discover: duration_or(self.discover, defaults.discover),
-            settle: duration_or(self.settle, defaults.settle),
-            drain: duration_or(self.drain, defaults.drain),
-        }
     }
 }

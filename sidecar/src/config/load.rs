@@ -55,7 +55,7 @@ impl Config {
     /// # Errors
     /// As [`ExtendedConfig::load`].
     pub fn load(flags: Flags) -> Result<Config, Error> {
-        ExtendedConfig::load(flags).map(ExtendedConfig::into_base)
+        ExtendedConfig::load(flags).and_then(ExtendedConfig::into_base)
     }
 
     /// Returns the JSON schema of the settings file.
@@ -69,16 +69,17 @@ impl Config {
     /// # Errors
     /// [`Error::Usage`] as for [`Config::load`].
     pub fn from_toml(text: &str) -> Result<Config, Error> {
-        ExtendedConfig::from_toml(text).map(ExtendedConfig::into_base)
+        ExtendedConfig::from_toml(text).and_then(ExtendedConfig::into_base)
     }
 }
 
 /// Fills in the defaults: first those of a pod, if the settings ask for them.
 fn finish(mut layer: Layer) -> Result<ExtendedConfig, Error> {
     let pod = layer.pod.then(|| pod::complete(&mut layer)).transpose()?;
+    let written = Box::new(layer.clone());
     let base = Config {
         pod,
         ..layer.finish()?
     };
-    Ok(ExtendedConfig { base })
+    Ok(ExtendedConfig { base, written })
 }

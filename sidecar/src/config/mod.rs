@@ -1,9 +1,10 @@
 //! The settings of a sidecar.
 //!
-//! Flags override the environment, which overrides the file, which overrides the defaults: `layer`
-//! merges them, `flags` and `file` read them, `settings`, `upstream`, `calls` and `edge` hold the
-//! result, and `extended` the settings that are added to it. The whole [`Config`] is only used to
-//! start things; the path of a request gets the small structs.
+//! Flags override the environment, which overrides the file, which overrides the defaults. Each
+//! setting is declared once, in a `table` of `layer`. `flags` and `file` read such layers,
+//! `settings`, `upstream`, `calls` and `edge` hold the result, and `extended` the settings that are
+//! added to it. The whole [`Config`] is only used to start things; the path of a request gets the
+//! small structs.
 
 mod address;
 mod calls;
@@ -23,6 +24,9 @@ mod route;
 mod selection;
 mod service;
 mod settings;
+mod shown;
+mod table;
+mod timeouts;
 mod to_json;
 mod trusted_edge;
 mod upstream;

@@ -9,65 +9,175 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use callboard_proto::name::ServiceName;
-use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::settings::ServiceConfig;
-use super::value::{NumberOrText, Time, non_empty_or};
+use super::table::table;
+use super::value::{NumberOrText, Time, schema_as};
 use crate::error::Error;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The local application.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ServiceLayer {
-    /// Name of the service.
-    pub(crate) name: Option<String>,
-    /// Port that the application listens on, or `auto` for a free one that `run` passes to it.
-    /// Default: none, so the application only calls and is not registered.
-    #[schemars(with = "Option<NumberOrText>")]
-    pub(crate) port: Option<Port>,
-    /// Id of the instance. Default: generated.
-    pub(crate) id: Option<String>,
-    /// Address for callers. Default: the node's address.
-    pub(crate) address: Option<String>,
-    /// Port for callers at that address, if a container engine publishes the port under another
-    /// number. Default: the inbound port, or else `port`.
-    pub(crate) published_port: Option<NonZeroU16>,
-    /// Tags.
-    #[serde(default)]
-    pub(crate) tags: Vec<String>,
-    /// Free key-value pairs.
-    #[serde(default)]
-    pub(crate) meta: BTreeMap<String, String>,
-    /// Share of the calls in relation to the other instances: 1 to 65535. Default: 1.
-    pub(crate) weight: Option<u16>,
-    #[serde(skip)]
-    pub(crate) zone: Option<String>,
-    /// Path of the application that must respond with a 2xx status, such as `/health`.
-    pub(crate) check_http: Option<String>,
-    /// Path of the application that `/live?application` probes. Default: `check_http`; without it,
-    /// the port must accept a connection.
-    pub(crate) live_http: Option<String>,
-    /// Whether the port must accept connections. Default: only with `port = "auto"` and without
-    /// `check_http`.
-    pub(crate) check_tcp: Option<bool>,
-    /// Time between two runs of a check. Default: `2s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) check_interval: Option<Time>,
-    /// Time limit of one run. Default: `1s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) check_timeout: Option<Time>,
-    /// Time after which the registration is critical without a heartbeat. Default: `10s`.
-    #[schemars(with = "Option<String>")]
-    pub(crate) ttl: Option<Time>,
-    /// Node that the application runs on.
-    pub(crate) node: Option<String>,
-    /// Address of that node.
-    pub(crate) node_address: Option<String>,
+table! {
+    /// The local application.
+    #[derive(clap::Args)]
+    pub(crate) struct ServiceLayer {
+        /// Name of the service.
+        #[arg(
+            id = "service", long = "service", value_name = "NAME",
+            env = "CALLBOARD_SIDECAR_SERVICE", help_heading = "Local application",
+            help = "Name of the local application; with a port it is registered, without one \
+                it only calls"
+        )]
+        pub(crate) name: Option<String>,
+
+        /// Port that the application listens on, or `auto` for a free one that `run` passes to it.
+        /// Default: none, so the application only calls and is not registered.
+        #[arg(skip)]
+        pub(crate) port: Option<Port>,
+
+        #[serde(skip)]
+        #[arg(
+            id = "port", long = "port", value_name = "PORT", env = "CALLBOARD_SIDECAR_PORT",
+            help_heading = "Local application",
+            help = "Port the application listens on; with `run`, auto passes it a free one \
+                in PORT and {port}"
+        )]
+        port_flag: Option<PortFlag>,
+
+        /// Id of the instance. Default: generated.
+        #[arg(
+            long, value_name = "ID", env = "CALLBOARD_SIDECAR_ID",
+            help_heading = "Local application",
+            help = "Instance id"
+        )]
+        pub(crate) id: Option<String>,
+
+        /// Address for callers. Default: the node's address.
+        #[arg(
+            long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_ADDRESS",
+            help_heading = "Local application",
+            help = "Address for callers of the application"
+        )]
+        pub(crate) address: Option<String>,
+
+        /// Port for callers at that address, if a container engine publishes the port under another
+        /// number. Default: the inbound port, or else `port`.
+        #[arg(
+            long, value_name = "PORT", env = "CALLBOARD_SIDECAR_PUBLISHED_PORT",
+            help_heading = "Local application",
+            help = "Port for callers at that address, if a container engine publishes the \
+                port under another number"
+        )]
+        pub(crate) published_port: Option<NonZeroU16>,
+
+        /// Tags.
+        #[serde(default)]
+        #[arg(
+            long = "tag", value_name = "TAG", env = "CALLBOARD_SIDECAR_TAGS", value_delimiter = ',',
+            help_heading = "Local application",
+            help = "Tag, repeatable"
+        )]
+        pub(crate) tags: Vec<String>,
+
+        /// Free key-value pairs.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(crate) meta: BTreeMap<String, String>,
+
+        #[serde(skip)]
+        #[arg(
+            id = "meta", long = "meta", value_name = "KEY=VALUE", env = "CALLBOARD_SIDECAR_META",
+            value_delimiter = ',', help_heading = "Local application",
+            help = "Metadata, repeatable"
+        )]
+        meta_flags: Vec<String>,
+
+        /// Share of the calls in relation to the other instances: 1 to 65535. Default: 1.
+        #[arg(
+            long, value_name = "NUMBER", env = "CALLBOARD_SIDECAR_WEIGHT",
+            help_heading = "Local application",
+            help = "Share of the calls in relation to the other instances [default: 1]"
+        )]
+        pub(crate) weight: Option<u16>,
+
+        /// Path of the application that must respond with a 2xx status, such as `/health`.
+        #[arg(
+            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_CHECK_HTTP",
+            help_heading = "Local application",
+            help = "Path of the application that must respond with a 2xx status, such as /health"
+        )]
+        pub(crate) check_http: Option<String>,
+
+        /// Path of the application that `/live?application` probes. Default: `check_http`; without
+        /// it, the port must accept a connection.
+        #[arg(
+            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_LIVE_HTTP",
+            help_heading = "Local application",
+            help = "Path of the application that /live?application probes [default: that of \
+                --check-http]"
+        )]
+        pub(crate) live_http: Option<String>,
+
+        /// Whether the port must accept connections. Default: only with `port = "auto"` and without
+        /// `check_http`.
+        #[arg(
+            long, help_heading = "Local application", action = clap::ArgAction::SetTrue,
+            help = "Require the application's port to accept connections"
+        )]
+        pub(crate) check_tcp: Option<bool>,
+
+        /// Time between two runs of a check. Default: `2s`.
+        #[arg(
+            long, value_name = "TIME", env = "CALLBOARD_SIDECAR_CHECK_INTERVAL",
+            help_heading = "Local application",
+            help = "Time between two runs of a check [default: 2s]"
+        )]
+        pub(crate) check_interval: Option<Time>,
+
+        /// Time limit of one run. Default: `1s`.
+        #[arg(
+            long, value_name = "TIME", env = "CALLBOARD_SIDECAR_CHECK_TIMEOUT",
+            help_heading = "Local application",
+            help = "Time limit of one run of a check [default: 1s]"
+        )]
+        pub(crate) check_timeout: Option<Time>,
+
+        /// Time after which the registration is critical without a heartbeat. Default: `10s`.
+        #[arg(
+            long, value_name = "TIME", env = "CALLBOARD_SIDECAR_TTL",
+            help_heading = "Local application",
+            help = "Time after which the registration is critical without a heartbeat \
+                [default: 10s]"
+        )]
+        pub(crate) ttl: Option<Time>,
+
+        /// Node that the application runs on.
+        #[arg(
+            long, value_name = "NAME", env = "CALLBOARD_SIDECAR_NODE",
+            help_heading = "Local application",
+            help = "Node the application runs on"
+        )]
+        pub(crate) node: Option<String>,
+
+        /// Address of that node.
+        #[arg(
+            long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_NODE_ADDRESS",
+            help_heading = "Local application",
+            help = "Address of that node"
+        )]
+        pub(crate) node_address: Option<String>,
+
+        #[serde(skip)]
+        #[arg(
+            long, value_name = "NAME", env = "CALLBOARD_SIDECAR_ZONE",
+            help_heading = "Local application",
+            help = "Zone of the application: it is registered, and calls prefer it"
+        )]
+        pub(crate) zone: Option<String>,
+    }
 }
 
 /// The port of the application.
@@ -108,6 +218,24 @@ impl<'de> Deserialize<'de> for Port {
     }
 }
 
+schema_as!(Port => NumberOrText);
+
+/// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside
+/// a Service named `callboard-sidecar`. That is not the application's port, and counts as not set.
+#[derive(Debug, Clone, Copy)]
+struct PortFlag(Option<Port>);
+
+impl FromStr for PortFlag {
+    type Err = InvalidPort;
+
+    fn from_str(text: &str) -> Result<PortFlag, InvalidPort> {
+        if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) {
+            return Ok(PortFlag(None));
+        }
+        Ok(PortFlag(Some(text.parse()?)))
+    }
+}
+
 /// What the local application is to the registry.
 pub(super) enum Role {
     /// It has no name.
@@ -118,31 +246,21 @@ pub(super) enum Role {
 }
 
 impl ServiceLayer {
-    /// Merges two layers; values of this one take precedence.
-    pub(super) fn or(self, lower: ServiceLayer) -> ServiceLayer {
-        ServiceLayer {
-            name: self.name.or(lower.name),
-            port: self.port.or(lower.port),
-            id: self.id.or(lower.id),
-            address: self.address.or(lower.address),
-            published_port: self.published_port.or(lower.published_port),
-            tags: non_empty_or(self.tags, lower.tags),
-            meta: if self.meta.is_empty() {
-                lower.meta
-            } else {
-                self.meta
-            },
-            weight: self.weight.or(lower.weight),
-            zone: self.zone,
-            check_http: self.check_http.or(lower.check_http),
-            live_http: self.live_http.or(lower.live_http),
-            check_tcp: self.check_tcp.or(lower.check_tcp),
-            check_interval: self.check_interval.or(lower.check_interval),
-            check_timeout: self.check_timeout.or(lower.check_timeout),
-            ttl: self.ttl.or(lower.ttl),
-            node: self.node.or(lower.node),
-            node_address: self.node_address.or(lower.node_address),
+    /// Gives the values of the flags the form that they have in a file.
+    pub(super) fn read_flags(&mut self) -> Result<(), Error> {
+        self.port = self.port_flag.take().and_then(|PortFlag(port)| port);
+        // An absent flag must not override `true` in the file.
+        self.check_tcp.take_if(|is_given| !*is_given);
+        // In Kubernetes the zone comes from a variable, which is empty if the node has no zone.
+        self.zone.take_if(|zone| zone.is_empty());
+
+        for pair in self.meta_flags.drain(..) {
+            let Some((key, value)) = pair.split_once('=') else {
+                return Err(Error::usage(format!("--meta {pair:?}: expected KEY=VALUE")));
+            };
+            self.meta.insert(key.to_owned(), value.to_owned());
         }
+        Ok(())
     }
 
     /// Validates the `service` table, and fills in its defaults.

@@ -1,16 +1,12 @@
 //! The settings in effect, in the form of the settings file, for operators. Without the token.
 
-use std::time::Duration;
-
-use callboard_proto::duration::GoDuration;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::calls::{CallConfig, EjectionConfig};
 use super::edge::EdgeConfig;
-use super::log::{LogConfig, LogFormat, LoggedRequests};
 use super::route::RouteConfig;
-use super::settings::{Config, InboundConfig, ServiceConfig, Timeouts};
-use super::upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
+use super::settings::Config;
+use super::upstream::{Hash, HashBy, Policy, UpstreamConfig};
 
 impl Config {
     /// Returns the settings in the form of a settings file, for `/config` on the admin port.
@@ -35,8 +31,8 @@ impl Config {
         let pass_outside = outbound.map(|outbound| outbound.pass_outside);
 
         // A mere caller has only its name and `mesh` in these tables.
-        let mut service_table = self.service.as_ref().map(service);
-        let mut inbound_table = self.inbound.as_ref().map(inbound);
+        let mut service_table = self.service.as_ref().map(table);
+        let mut inbound_table = self.inbound.as_ref().map(table);
         if let Some(caller) = &self.caller {
             service_table = Some(json!({"name": caller.name}));
             inbound_table = Some(json!({"mesh": caller.mesh}));
@@ -60,14 +56,14 @@ impl Config {
             ("outbound_pass_outside", pass_outside.into()),
             ("outbound_services_max", outbound_services_max.into()),
             ("domain", domain.into()),
-            ("calls", general_calls.map(calls).into()),
-            ("ejection", ejection(&self.ejection)),
-            ("access_log", access_log(&self.access_log)),
+            ("calls", general_calls.map(table).into()),
+            ("ejection", table(&self.ejection)),
+            ("access_log", table(&self.access_log)),
             ("trace_sample", self.trace_sample.into()),
             ("admin", json!(self.admin)),
             ("threads", self.threads.into()),
             ("connections_max", self.connections_max.into()),
-            ("timeouts", timeouts(&self.timeouts)),
+            ("timeouts", table(&self.timeouts)),
         ])
     }
 }
@@ -80,63 +76,13 @@ fn object<const N: usize>(values: [(&str, Value); N]) -> Value {
         .into()
 }
 
-fn time(time: Duration) -> Value {
-    GoDuration::from(time).to_string().into()
-}
-
-/// A limit; the largest number means that there is none.
-fn limit(limit: u32) -> Value {
-    (limit != u32::MAX).then_some(limit).into()
-}
-
-fn service(service: &ServiceConfig) -> Value {
-    let port = match service.port {
-        0 => "auto".into(),
-        port => port.into(),
-    };
-    object([
-        ("name", service.name.as_str().into()),
-        ("port", port),
-        ("id", service.id.as_deref().into()),
-        ("address", service.address.as_deref().into()),
-        ("tags", json!(service.tags)),
-        ("meta", json!(service.meta)),
-        ("published_port", service.published_port.into()),
-        ("weight", service.weight.into()),
-        ("check_http", service.check_http.as_deref().into()),
-        ("live_http", service.live_http.as_deref().into()),
-        ("check_tcp", service.check_tcp.into()),
-        ("check_interval", time(service.check_interval)),
-        ("check_timeout", time(service.check_timeout)),
-        ("ttl", time(service.ttl)),
-        ("node", service.node.as_deref().into()),
-        ("node_address", service.node_address.as_deref().into()),
-    ])
-}
-
-fn inbound(inbound: &InboundConfig) -> Value {
-    object([
-        ("listen", json!(inbound.listen)),
-        ("protocol", protocol(inbound.protocol)),
-        ("requests_max", limit(inbound.requests_max)),
-        ("mesh", inbound.mesh.into()),
-        ("expose", json!(inbound.expose)),
-        (
-            "trusted_edges",
-            inbound
-                .trusted_edges
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-        ),
-        ("allow_open_port", inbound.allow_open_port.into()),
-        ("application", json!(inbound.application)),
-        (
-            "accept_proxy_protocol",
-            inbound.accept_proxy_protocol.into(),
-        ),
-        ("send_proxy_protocol", json!(inbound.send_proxy_protocol)),
-    ])
+/// A struct whose fields are the keys of a table, without the values that are not set.
+fn table(settings: &impl Serialize) -> Value {
+    let mut table = json!(settings);
+    if let Some(values) = table.as_object_mut() {
+        values.retain(|_key, value| !value.is_null());
+    }
+    table
 }
 
 fn upstream(upstream: &UpstreamConfig) -> Value {
@@ -149,13 +95,13 @@ fn upstream(upstream: &UpstreamConfig) -> Value {
         ("port", upstream.selection.port.as_deref().into()),
         ("query", upstream.selection.query.as_deref().into()),
         ("listen", json!(upstream.listen)),
-        ("protocol", protocol(upstream.protocol)),
+        ("protocol", json!(upstream.protocol)),
         ("policy", policy(&upstream.policy)),
         ("start_empty", upstream.start_empty.into()),
         ("tls", tls.map(|_| true).into()),
         ("tls_ca", json!(tls.map(|tls| &tls.ca_file))),
         ("tls_name", json!(tls.map(|tls| &tls.server_name))),
-        ("calls", calls(&upstream.calls)),
+        ("calls", table(&upstream.calls)),
     ])
 }
 
@@ -189,17 +135,6 @@ fn route(route: &RouteConfig) -> Value {
     json!({"from": route.from.to_string(), "strip": route.strip, "to": to})
 }
 
-fn protocol(protocol: Protocol) -> Value {
-    match protocol {
-        Protocol::Auto => "auto",
-        Protocol::Http => "http",
-        Protocol::Http1 => "http1",
-        Protocol::Http2 => "http2",
-        Protocol::Tcp => "tcp",
-    }
-    .into()
-}
-
 fn policy(policy: &Policy) -> Value {
     let (hash, by) = match policy {
         Policy::RoundRobin => return "round-robin".into(),
@@ -218,82 +153,6 @@ fn policy(policy: &Policy) -> Value {
         HashBy::Source => format!("{hash}:source"),
     }
     .into()
-}
-
-fn calls(calls: &CallConfig) -> Value {
-    object([
-        ("mesh", calls.mesh.into()),
-        ("connect_timeout", calls.connect_timeout.map(time).into()),
-        ("response_timeout", calls.response_timeout.map(time).into()),
-        ("try_timeout", calls.try_timeout.map(time).into()),
-        ("attempts", calls.attempts.into()),
-        ("retry_statuses", json!(calls.retry_statuses)),
-        ("retry_any_method", calls.retry_any_method.into()),
-        ("retry_share", calls.retry_share.into()),
-        ("retries_per_second", calls.retries_per_second.into()),
-        ("hedge", calls.hedge.into()),
-        ("adaptive_limit", calls.adaptive_limit.into()),
-        ("requests_max", limit(calls.requests_max)),
-        ("connections_max", limit(calls.connections_max)),
-        ("pending_max", limit(calls.pending_max)),
-        ("panic_threshold", calls.panic_threshold.into()),
-        ("subset", calls.subset.into()),
-        ("zone", json!(calls.zone)),
-        ("load_max", calls.load_max.into()),
-        ("slow_start", calls.slow_start.map(time).into()),
-        ("idle_timeout", calls.idle_timeout.map(time).into()),
-        ("keepalive", calls.keepalive.map(time).into()),
-        ("removed_grace", calls.removed_grace.map(time).into()),
-        ("send_proxy_protocol", json!(calls.send_proxy_protocol)),
-    ])
-}
-
-fn ejection(ejection: &EjectionConfig) -> Value {
-    json!({
-        "failures_max": ejection.failures_max,
-        "pause": time(ejection.pause),
-        "pause_max": time(ejection.pause_max),
-        "share_max": ejection.share_max,
-        "outliers": ejection.outliers,
-    })
-}
-
-fn access_log(log: &LogConfig) -> Value {
-    let requests = match log.requests {
-        LoggedRequests::None => "none",
-        LoggedRequests::Errors => "errors",
-        LoggedRequests::All => "all",
-    };
-    let format = match log.format {
-        LogFormat::Text => "text",
-        LogFormat::Json => "json",
-    };
-    object([
-        ("requests", requests.into()),
-        ("format", format.into()),
-        ("file", json!(log.file)),
-        ("sample", log.sample.into()),
-        ("otlp", log.otlp.as_ref().map(ToString::to_string).into()),
-    ])
-}
-
-fn timeouts(timeouts: &Timeouts) -> Value {
-    object([
-        ("connect", time(timeouts.connect)),
-        ("request_header", time(timeouts.request_header)),
-        ("response_header", time(timeouts.response_header)),
-        ("per_try", timeouts.per_try.map(time).into()),
-        ("idle", time(timeouts.idle)),
-        ("stream_idle", time(timeouts.stream_idle)),
-        ("grpc_idle", time(timeouts.grpc_idle)),
-        ("tunnel_idle", time(timeouts.tunnel_idle)),
-        ("keepalive", time(timeouts.keepalive)),
-        ("removed_grace", time(timeouts.removed_grace)),
-        ("handover", time(timeouts.handover)),
-        ("discover", time(timeouts.discover)),
-        ("settle", time(timeouts.settle)),
-        ("drain", time(timeouts.drain)),
-    ])
 }
 
 #[cfg(test)]

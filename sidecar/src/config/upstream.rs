@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use callboard::http::{Tls, TlsOptions};
 use http::HeaderName;
+use serde::Serialize;
 
 use super::address::ListenAddress;
 use super::calls::CallConfig;
@@ -101,7 +102,8 @@ impl UpstreamTls {
 }
 
 /// The protocol of a service's instances.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Protocol {
     /// What the service declares, in the metadata `protocol` of its instances or in
     /// `service-defaults`.

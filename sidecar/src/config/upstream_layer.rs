@@ -8,8 +8,9 @@ use serde::Deserialize;
 use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer};
 use super::selection::Selection;
+use super::table::Setting as _;
 use super::upstream::{Policy, Protocol, UpstreamConfig, UpstreamTls};
-use super::value::{Listen, NumberOrText, Parsed, TextOrTable};
+use super::value::{Listen, Parsed, TextOrTable};
 use crate::error::Error;
 
 /// A service with a local port: the text `NAME[=ADDRESS:PORT][,protocol=…][,policy=…][,tls]`, or a
@@ -17,7 +18,7 @@ use crate::error::Error;
 pub(crate) type UpstreamLayer = TextOrTable<UpstreamConfig, UpstreamLong>;
 
 /// A service with a local port.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpstreamLong {
     /// Name of the service. With `query` it may be left out, unless `mesh` needs it to verify the
@@ -37,16 +38,13 @@ pub(crate) struct UpstreamLong {
     port: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     /// Default: a free port on loopback, which `run` passes to the application.
-    #[schemars(with = "Option<NumberOrText>")]
     listen: Option<Listen>,
     /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
     /// the service declares.
-    #[schemars(with = "Option<String>")]
     protocol: Option<Parsed<Protocol>>,
     /// Balancing policy: `round-robin`, `weighted`, `random`, `least-request`, `peak-ewma`,
     /// `prequal`, or `hash`, `ring-hash` or `maglev` with `:header=NAME`, `:path` or
     /// `:source`. Default: `prequal`.
-    #[schemars(with = "Option<String>")]
     policy: Option<Parsed<Policy>>,
     /// Whether the sidecar may be ready before the service has an instance. Default: false.
     #[serde(default)]
@@ -120,7 +118,7 @@ impl UpstreamLong {
             general.mesh = None;
         }
         let table = format!("upstreams ({service}): calls");
-        let calls = self.calls.or(general).finish(&table)?;
+        let calls = self.calls.merge(general).finish(&table)?;
         // Mutual TLS verifies the service name in an instance's certificate. The name of a prepared
         // query is no service name, so `service` must be set as well.
         if calls.mesh == Some(true) && self.service.is_none() {

@@ -10,9 +10,34 @@ use callboard_proto::duration::{DurationError, GoDuration};
 use schemars::JsonSchema;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::address::ListenAddress;
+use super::shown;
+
+/// Gives a type the JSON schema of the type as which a file has it.
+macro_rules! schema_as {
+    ($type:ty $(where $parameter:ident)? => $written:ty) => {
+        impl$(<$parameter>)? schemars::JsonSchema for $type {
+            fn inline_schema() -> bool {
+                true
+            }
+
+            fn schema_name() -> std::borrow::Cow<'static, str> {
+                <$written>::schema_name()
+            }
+
+            fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                <$written>::json_schema(generator)
+            }
+        }
+    };
+}
+pub(super) use schema_as;
+
+schema_as!(Parsed<T> where T => String);
+schema_as!(Listen => NumberOrText);
+schema_as!(Time => String);
 
 /// The version of the PROXY protocol's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
@@ -28,6 +53,14 @@ pub enum ProxyProtocol {
 #[derive(Debug, Clone)]
 pub(crate) struct Parsed<T>(pub(crate) T);
 
+impl<T: FromStr> FromStr for Parsed<T> {
+    type Err = T::Err;
+
+    fn from_str(text: &str) -> Result<Self, T::Err> {
+        text.parse().map(Parsed)
+    }
+}
+
 impl<'de, T: FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?
@@ -38,13 +71,22 @@ impl<'de, T: FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
 }
 
 /// A value with a short form `T`, which is a text, and a long form `L`.
-#[derive(Debug, JsonSchema)]
+#[derive(Debug, Clone, JsonSchema)]
 #[schemars(untagged, inline, bound = "L: JsonSchema")]
 pub(crate) enum TextOrTable<T, L> {
     /// The short form.
-    Text(#[schemars(with = "String")] Parsed<T>),
+    Text(Parsed<T>),
     /// The long form.
     Table(L),
+}
+
+/// A flag has only the short form.
+impl<T: FromStr, L> FromStr for TextOrTable<T, L> {
+    type Err = T::Err;
+
+    fn from_str(text: &str) -> Result<Self, T::Err> {
+        text.parse().map(TextOrTable::Text)
+    }
 }
 
 impl<'de, T, L> Deserialize<'de> for TextOrTable<T, L>
@@ -75,11 +117,6 @@ impl<'de, T: FromStr<Err = String>, L: Deserialize<'de>> Visitor<'de> for Forms<
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
         L::deserialize(MapAccessDeserializer::new(map)).map(TextOrTable::Table)
     }
-}
-
-/// Returns the upper list unless it is empty: lists replace each other, they are not merged.
-pub(super) fn non_empty_or<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
-    if upper.is_empty() { lower } else { upper }
 }
 
 /// An address to listen on, or a port alone.
@@ -152,6 +189,12 @@ impl FromStr for Time {
             return Err(InvalidTime::Negative(text.to_owned()));
         }
         Ok(Time(duration.to_std()))
+    }
+}
+
+impl Serialize for Time {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        shown::time(&self.0, out)
     }
 }
 

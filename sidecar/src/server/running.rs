@@ -153,7 +153,7 @@ impl Running {
         if let Some(name) = self.config.name().filter(|_| new.is_named_by_login()) {
             new.rename(name);
         }
-        let needs_restart = self.config.needs_restart(&new);
+        let needs_restart = self.config.unappliable(&new);
 
         // These three timeouts are read only at startup, so keep their old values.
         let timeouts = Timeouts {
