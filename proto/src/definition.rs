@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::check_type::CheckType;
 use crate::name::{InstanceId, NodeName};
 use crate::text::Text;
 
@@ -92,16 +93,7 @@ impl Probe {
     /// The name of the kind in requests and responses.
     #[must_use]
     pub fn kind(&self) -> &'static str {
-        match self {
-            Probe::Ttl { .. } => "ttl",
-            Probe::Http(_) => "http",
-            Probe::Tcp { .. } => "tcp",
-            Probe::Udp { .. } => "udp",
-            Probe::Grpc { .. } => "grpc",
-            Probe::H2Ping { .. } => "h2ping",
-            Probe::Script { .. } => "script",
-            Probe::Alias { .. } => "alias",
-        }
+        CheckType::of(self).name()
     }
 }
 

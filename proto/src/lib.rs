@@ -28,6 +28,8 @@ pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
 pub mod check;
+#[doc(hidden)]
+pub mod check_type;
 pub mod clock;
 #[doc(hidden)]
 pub mod condition;

@@ -6,6 +6,7 @@ use super::check::{CheckRequest, LatencyRequest, LimitRequest, NewCheck};
 use super::limits::{ARGUMENTS_MAX, TEXT_MAX};
 use super::valid::{InvalidRequest, is_header_name};
 use crate::check::{Check, CheckOwner, CheckStatus};
+use crate::check_type::{CheckType, TcpProtocol};
 use crate::definition::{
     CheckDefinition, HttpProbe, INTERVAL_MIN, LatencyLimit, Limit, Limits, OUTPUT_MAX, Probe,
     REAP_AFTER_MIN, Thresholds, Tls,
@@ -256,6 +257,23 @@ impl CheckRequest {
         }
     }
 
+    /// Returns the type by the first field with an address, even if the request is not valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn network_type(&self) -> Option<CheckType> {
+        let addresses = [
+            (&self.http, CheckType::Http),
+            (&self.tcp, CheckType::Tcp(TcpProtocol::of(&self.tcp))),
+            (&self.udp, CheckType::Udp),
+            (&self.grpc, CheckType::Grpc),
+            (&self.h2ping, CheckType::H2Ping),
+        ];
+        let mut given = addresses
+            .into_iter()
+            .filter(|(address, _)| !address.is_empty());
+        given.next().map(|(_, check_type)| check_type)
+    }
+
     fn tls(&self) -> Tls {
         Tls {
             server_name: self.tls_server_name.as_str().into(),
@@ -393,7 +411,7 @@ fn effective_interval(
         Probe::Alias { .. } if !interval.is_zero() || !ttl.is_zero() => Err(invalid(
             "Invalid check: Interval and TTL cannot be set for Alias checks",
         )),
-        Probe::Alias { .. } | Probe::Ttl { .. } => Ok(Duration::ZERO),
+        _ if !CheckType::of(probe).is_periodic() => Ok(Duration::ZERO),
         _ if interval.is_zero() => Err(invalid(
             "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or \
              OSService checks",

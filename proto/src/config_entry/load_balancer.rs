@@ -8,14 +8,63 @@ use super::rules::{InvalidEntry, Validator, is_default};
 use crate::duration::{GoDuration, as_nanos};
 use crate::json::null_as_empty;
 
-/// The accepted policies. Without one the client chooses.
-pub const POLICIES: [&str; 5] = [
-    "random",
-    "round_robin",
-    "least_request",
-    "ring_hash",
-    "maglev",
-];
+/// The names of the accepted policies. Without one the client chooses.
+pub const POLICIES: [&str; 5] = {
+    let [a, b, c, d, e] = Algorithm::ALL;
+    [a.name(), b.name(), c.name(), d.name(), e.name()]
+};
+
+/// A value of `Policy`. These are Consul's five, which Envoy knows too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Algorithm {
+    /// `random`: random endpoints, by weight.
+    Random,
+    /// `round_robin`: all endpoints in turn, by weight.
+    RoundRobin,
+    /// `least_request`: the endpoint with the fewest requests in flight.
+    LeastRequest,
+    /// `ring_hash`: Envoy's ring.
+    RingHash,
+    /// `maglev`.
+    Maglev,
+}
+
+impl Algorithm {
+    const ALL: [Self; 5] = [
+        Self::Random,
+        Self::RoundRobin,
+        Self::LeastRequest,
+        Self::RingHash,
+        Self::Maglev,
+    ];
+
+    /// Returns the algorithm that has a name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name)
+    }
+
+    /// Returns its name in a config entry.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Random => "random",
+            Self::RoundRobin => "round_robin",
+            Self::LeastRequest => "least_request",
+            Self::RingHash => "ring_hash",
+            Self::Maglev => "maglev",
+        }
+    }
+
+    /// Returns whether it chooses by the hash of a call.
+    #[must_use]
+    pub fn hashes(self) -> bool {
+        match self {
+            Self::RingHash | Self::Maglev => true,
+            Self::Random | Self::RoundRobin | Self::LeastRequest => false,
+        }
+    }
+}
 
 /// The load balancing settings of a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -110,13 +159,20 @@ impl CookieConfig {
 }
 
 impl LoadBalancer {
+    /// Returns the algorithm of `policy`; `None` if that is empty or unknown.
+    #[must_use]
+    pub fn algorithm(&self) -> Option<Algorithm> {
+        Algorithm::named(&self.policy)
+    }
+
     /// Validates the `LoadBalancer` field of a `service-resolver` entry. The policy must be known,
     /// or empty to let the client choose. Settings for another policy are refused, because they
     /// would have no effect.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let validator = Validator::at("LoadBalancer");
         let policy = self.policy.as_str();
-        if !policy.is_empty() && !POLICIES.contains(&policy) {
+        let algorithm = self.algorithm();
+        if !policy.is_empty() && algorithm.is_none() {
             return validator.fail(format!(
                 "unsupported Policy {policy:?}; one of {} is expected",
                 POLICIES.join(", ")
@@ -125,19 +181,19 @@ impl LoadBalancer {
 
         if let Some(ring) = &self.ring_hash_config {
             validator.require(
-                policy == "ring_hash",
+                algorithm == Some(Algorithm::RingHash),
                 "RingHashConfig is for the Policy ring_hash only",
             )?;
             ring.validate(&validator)?;
         }
 
         validator.require(
-            self.least_request_config.is_none() || policy == "least_request",
+            self.least_request_config.is_none() || algorithm == Some(Algorithm::LeastRequest),
             "LeastRequestConfig is for the Policy least_request only",
         )?;
 
         validator.require(
-            self.hash_policies.is_empty() || matches!(policy, "ring_hash" | "maglev"),
+            self.hash_policies.is_empty() || algorithm.is_some_and(Algorithm::hashes),
             "HashPolicies are for the Policies ring_hash and maglev only",
         )?;
         for (index, hash_policy) in self.hash_policies.iter().enumerate() {

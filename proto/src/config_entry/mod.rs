@@ -42,7 +42,7 @@ pub use intentions::{
 };
 pub use kind::{EntryKind, UnknownKind};
 pub use load_balancer::{
-    CookieConfig, HashPolicy, LeastRequestConfig, LoadBalancer, POLICIES, RingHashConfig,
+    Algorithm, CookieConfig, HashPolicy, LeastRequestConfig, LoadBalancer, POLICIES, RingHashConfig,
 };
 pub use pattern::check_pattern;
 pub use resolver::{

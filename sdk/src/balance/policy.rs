@@ -1,8 +1,8 @@
 //! The balancing algorithms: an enum whose variants carry their settings, and how the picker of
 //! each is built.
 //!
-//! Nothing here runs when an endpoint is picked. A new policy is a file in `policy/`, a variant and
-//! an arm here.
+//! Nothing here runs when an endpoint is picked. A new policy is a file in `policy/` and a variant
+//! here. The compiler then asks for its arms in `kind` and `build`.
 
 mod adaptive_rotation;
 mod alias_table;
@@ -125,6 +125,21 @@ pub enum Policy {
     },
 }
 
+/// What a policy chooses by. The balancer measures and passes on only that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChoosesBy {
+    /// Turns or chance.
+    Position,
+    /// The calls in flight.
+    Load,
+    /// The calls in flight, and their duration.
+    Latency,
+    /// The hash of a call.
+    Key,
+    /// All of these, and it may have a bound.
+    Anything,
+}
+
 impl Policy {
     /// Least request with the scan limit at which two random choices become cheaper.
     pub const LEAST_REQUEST: Self = Self::LeastRequest { scan_max: 12 };
@@ -162,53 +177,55 @@ impl Policy {
         }
     }
 
+    /// Returns its name, and what it chooses by.
+    #[inline]
+    fn kind(&self) -> (&'static str, ChoosesBy) {
+        match self {
+            Self::RoundRobin => ("round_robin", ChoosesBy::Position),
+            Self::SmoothWeighted => ("smooth_weighted", ChoosesBy::Position),
+            Self::Random => ("random", ChoosesBy::Position),
+            Self::WeightedRandom => ("weighted_random", ChoosesBy::Position),
+            Self::LeastRequest { .. } => ("least_request", ChoosesBy::Load),
+            Self::PeakEwma => ("peak_ewma", ChoosesBy::Latency),
+            Self::Prequal { .. } => ("prequal", ChoosesBy::Latency),
+            Self::DxHash => ("dx_hash", ChoosesBy::Key),
+            Self::Rendezvous => ("rendezvous", ChoosesBy::Key),
+            Self::Maglev => ("maglev", ChoosesBy::Key),
+            Self::EnvoyRing { .. } => ("envoy_ring", ChoosesBy::Key),
+            Self::RingHash { .. } => ("ring_hash", ChoosesBy::Key),
+            Self::Bounded { .. } => ("bounded", ChoosesBy::Anything),
+            Self::Custom { name, .. } => (name, ChoosesBy::Anything),
+        }
+    }
+
+    #[inline]
+    fn chooses_by(&self) -> ChoosesBy {
+        let (_name, chooses_by) = self.kind();
+        chooses_by
+    }
+
     /// Names the algorithm, as errors and metrics do.
     #[must_use]
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::RoundRobin => "round_robin",
-            Self::SmoothWeighted => "smooth_weighted",
-            Self::Random => "random",
-            Self::WeightedRandom => "weighted_random",
-            Self::LeastRequest { .. } => "least_request",
-            Self::PeakEwma => "peak_ewma",
-            Self::DxHash => "dx_hash",
-            Self::Rendezvous => "rendezvous",
-            Self::Maglev => "maglev",
-            Self::EnvoyRing { .. } => "envoy_ring",
-            Self::Bounded { .. } => "bounded",
-            Self::Prequal { .. } => "prequal",
-            Self::RingHash { .. } => "ring_hash",
-            Self::Custom { name, .. } => name,
-        }
+        let (name, _chooses_by) = self.kind();
+        name
     }
 
     /// Reports whether it may choose by the duration of calls.
     #[inline]
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        matches!(
-            self,
-            Self::PeakEwma | Self::Prequal { .. } | Self::Bounded { .. } | Self::Custom { .. }
-        )
+        matches!(self.chooses_by(), ChoosesBy::Latency | ChoosesBy::Anything)
     }
 
     /// Reports whether its pickers may have a bound.
     pub(super) fn may_bound(&self) -> bool {
-        matches!(self, Self::Bounded { .. } | Self::Custom { .. })
+        self.chooses_by() == ChoosesBy::Anything
     }
 
     /// Reports whether picks may depend on the hash of a call.
     pub(crate) fn may_hash(&self) -> bool {
-        self.may_bound()
-            || matches!(
-                self,
-                Self::DxHash
-                    | Self::Rendezvous
-                    | Self::Maglev
-                    | Self::EnvoyRing { .. }
-                    | Self::RingHash { .. }
-            )
+        matches!(self.chooses_by(), ChoosesBy::Key | ChoosesBy::Anything)
     }
 
     /// Returns how often an idle endpoint is considered, relative to its share: at every call if
@@ -221,8 +238,10 @@ impl Policy {
             Self::Prequal { .. } if prequal::is_probed(set) => {
                 f64::from(len.clamp(1, prequal::PROBE_RESULTS))
             }
-            Self::LeastRequest { .. } | Self::PeakEwma | Self::Prequal { .. } => 2.0,
-            _ => 1.0,
+            _ => match self.chooses_by() {
+                ChoosesBy::Load | ChoosesBy::Latency => 2.0,
+                ChoosesBy::Position | ChoosesBy::Key | ChoosesBy::Anything => 1.0,
+            },
         }
     }
 
@@ -303,4 +322,25 @@ impl fmt::Debug for Policy {
             other => f.write_str(other.name()),
         }
     }
+}
+
+/// The policies on which the tests of the balancer run.
+#[cfg(test)]
+pub(super) fn policies() -> Vec<Policy> {
+    vec![
+        Policy::RoundRobin,
+        Policy::SmoothWeighted,
+        Policy::Random,
+        Policy::WeightedRandom,
+        Policy::LEAST_REQUEST,
+        Policy::LeastRequest { scan_max: 0 },
+        Policy::PeakEwma,
+        Policy::PREQUAL,
+        Policy::DX_HASH,
+        Policy::Rendezvous,
+        Policy::Maglev,
+        Policy::ENVOY_RING,
+        Policy::DX_HASH.bounded(125),
+        Policy::RingHash { points: 40 },
+    ]
 }

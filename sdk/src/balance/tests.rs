@@ -9,28 +9,10 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
+pub(super) use super::policy::policies;
 use super::*;
 use crate::endpoint::{Clock, Ejection, Endpoint, Health, Outcome};
 use crate::snapshot::{Member, Snapshot};
-
-pub(super) fn policies() -> Vec<Policy> {
-    vec![
-        Policy::RoundRobin,
-        Policy::SmoothWeighted,
-        Policy::Random,
-        Policy::WeightedRandom,
-        Policy::LEAST_REQUEST,
-        Policy::LeastRequest { scan_max: 0 },
-        Policy::PeakEwma,
-        Policy::PREQUAL,
-        Policy::DX_HASH,
-        Policy::Rendezvous,
-        Policy::Maglev,
-        Policy::ENVOY_RING,
-        Policy::DX_HASH.bounded(125),
-        Policy::RingHash { points: 40 },
-    ]
-}
 
 pub(super) fn row(number: usize) -> Endpoint {
     Endpoint::new(&format!("web-{number:03}"), &format!("10.0.0.{number}"), 80)
@@ -591,4 +573,19 @@ fn picks_replay_from_a_counter() {
     };
     assert_eq!(walk(7), walk(7));
     assert_ne!(walk(7), walk(8));
+}
+
+#[test]
+fn a_policy_follows_a_key_exactly_if_it_says_so() {
+    let (_clock, endpoints) = snapshot(rows(8));
+    for policy in policies() {
+        let balancer = Balancer::with_seed(policy.clone(), Arc::clone(&endpoints), 1);
+        let endpoint_of = |key| {
+            let picked = balancer.pick(&PickRequest::hash(hash::mix(key))).unwrap();
+            picked.endpoint().id().to_owned()
+        };
+
+        let is_sticky = (0..40).all(|key| endpoint_of(key) == endpoint_of(key));
+        assert_eq!(is_sticky, policy.may_hash(), "{policy:?}");
+    }
 }

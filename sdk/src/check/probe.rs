@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::CheckStatus;
+use callboard_proto::check_type::TcpProtocol;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, Probe};
 use callboard_proto::duration::GoDuration;
@@ -26,6 +27,9 @@ use super::{grpc, h2ping, http, tcp, udp};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The default timeout of a script.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One run of a check of any type.
+type Running<'a> = Pin<Box<dyn Future<Output = Result<ProbeResponse, ProbeError>> + Send + 'a>>;
 
 /// The state that all checks of a process share. Build it once and clone it.
 #[derive(Debug, Clone, Default)]
@@ -132,7 +136,7 @@ fn start<'a>(
     definition: &'a CheckDefinition,
     context: &'a Context,
     started: Instant,
-) -> Pin<Box<dyn Future<Output = Result<ProbeResponse, ProbeError>> + Send + 'a>> {
+) -> Running<'a> {
     let limit = timeout(definition);
     let max = definition.output_max;
     match &definition.probe {
@@ -204,7 +208,10 @@ async fn run(
         }
         Probe::Tcp { address, tls } => {
             let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
-            timeout_at(deadline, tcp::run(network, address, tls.as_ref(), deadline))
+            let running: Running<'_> = match TcpProtocol::of(address) {
+                TcpProtocol::Plain => Box::pin(tcp::run(network, address, tls.as_ref(), deadline)),
+            };
+            timeout_at(deadline, running)
                 .await
                 .map_err(|_elapsed| timeout_error(format!("{protocol} connect {address}")))?
         }

@@ -8,8 +8,9 @@
 use std::time::{Duration, Instant};
 
 use callboard_proto::CheckStatus;
+use callboard_proto::check_type::CheckType;
 use callboard_proto::condition::Cause;
-use callboard_proto::definition::{CheckDefinition, Figures, Probe};
+use callboard_proto::definition::{CheckDefinition, Figures};
 use callboard_proto::text::Text;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -80,10 +81,11 @@ impl Runner {
         context: Context,
         status: CheckStatus,
     ) -> Result<Runner, NotRun> {
-        match definition.probe {
-            Probe::Ttl { .. } | Probe::Alias { .. } => Err(NotRun(definition.probe.kind())),
-            _ => Ok(Runner::of(definition, Work::Probe(context), status)),
+        let check_type = CheckType::of(&definition.probe);
+        if !check_type.is_periodic() {
+            return Err(NotRun(check_type.name()));
         }
+        Ok(Runner::of(definition, Work::Probe(context), status))
     }
 
     /// Builds a runner for a function of the application. The definition provides interval,

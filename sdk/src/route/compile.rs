@@ -9,7 +9,9 @@ use std::sync::Arc;
 use callboard_proto::config_entry::walk::{
     self, Destination, RoutingEntries as _, Share, TargetKey, Walk,
 };
-use callboard_proto::config_entry::{HeaderModifiers, Route, RouteDestination, ServiceResolver};
+use callboard_proto::config_entry::{
+    Algorithm, HeaderModifiers, Route, RouteDestination, ServiceResolver,
+};
 use callboard_proto::spill::{self, Spill};
 
 use super::branch::Branch;
@@ -19,7 +21,7 @@ use super::error::RuleError;
 use super::hash::Hashes;
 use super::matcher::Matcher;
 use super::retry;
-use super::rules::{Action, Algorithm, Rules, Target};
+use super::rules::{Action, Rules, Target};
 use super::split::Split;
 use super::subset::Subset;
 use super::visit::Versions;
@@ -157,14 +159,9 @@ fn size_or(configured: u64, default: u32) -> u32 {
 
 /// Parses the `Policy` of a resolver. `None` leaves the choice to the application.
 fn algorithm(policy: &str) -> Result<Option<Algorithm>, RuleError> {
-    match policy {
-        "" => Ok(None),
-        "random" => Ok(Some(Algorithm::Random)),
-        "round_robin" => Ok(Some(Algorithm::RoundRobin)),
-        "least_request" => Ok(Some(Algorithm::LeastRequest)),
-        "ring_hash" => Ok(Some(Algorithm::RingHash)),
-        "maglev" => Ok(Some(Algorithm::Maglev)),
-        other => Err(RuleError::malformed("policy", other)),
+    match Algorithm::named(policy) {
+        None if !policy.is_empty() => Err(RuleError::malformed("policy", policy)),
+        named => Ok(named),
     }
 }
 

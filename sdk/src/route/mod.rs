@@ -39,9 +39,11 @@ pub use self::{
     entries::Entries,
     hash::{Hashes, NewCookie},
     matcher::Matcher,
-    rules::{Action, Algorithm, Chosen, Rules, Target},
+    rules::{Action, Chosen, Rules, Target},
     spelling::Spelling,
     split::Split,
     subset::Subset,
     visit::Visitor,
 };
+#[doc(hidden)]
+pub use callboard_proto::config_entry::Algorithm;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::config_entry::Algorithm;
 use callboard_proto::spill::{self, Spill};
 use http::HeaderMap;
 
@@ -15,21 +16,6 @@ use super::split::Split;
 use super::subset::Subset;
 use super::visit::{Versions, Visitor};
 use crate::retry::RetryPolicy;
-
-/// A load-balancing algorithm of the registry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Algorithm {
-    /// `random`: random endpoints, by weight.
-    Random,
-    /// `round_robin`: all endpoints in turn, by weight.
-    RoundRobin,
-    /// `least_request`: the endpoint with the fewest requests in flight.
-    LeastRequest,
-    /// `ring_hash`: Envoy's ring.
-    RingHash,
-    /// `maglev`.
-    Maglev,
-}
 
 /// Where calls finally go: endpoints of one service.
 #[derive(Debug)]

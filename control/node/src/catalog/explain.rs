@@ -384,10 +384,7 @@ impl<'a> Trace<'a> {
 /// Whether the instances of a target are picked by the hash of the call. If the rules name no
 /// algorithm, the application's own policy counts.
 fn picks_by_key(target: &Target, has_key: bool) -> bool {
-    match target.algorithm {
-        Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
-        None => has_key,
-    }
+    target.algorithm.map_or(has_key, Algorithm::hashes)
 }
 
 fn share(shares: &Shares, service: &str, endpoint: &Endpoint) -> f64 {

@@ -5,7 +5,7 @@
 //! -explain -client grpc`.
 
 use callboard_proto::api::discovery_chain::{Chain, Node};
-use callboard_proto::config_entry::{HttpMatch, LoadBalancer, Route, RouteDestination};
+use callboard_proto::config_entry::{Algorithm, HttpMatch, LoadBalancer, Route, RouteDestination};
 
 /// The conditions on which gRPC clients retry.
 pub const GRPC_RETRIES: [&str; 5] = [
@@ -96,11 +96,11 @@ fn of_policy(policy: &LoadBalancer, place: &str) -> Vec<String> {
         (hashes_binary, "a hash of a binary header"),
         (is_large, large_ring.as_str()),
         (
-            policy.policy == "maglev",
+            policy.algorithm() == Some(Algorithm::Maglev),
             "Policy maglev (ring_hash is used)",
         ),
         (
-            policy.policy == "random",
+            policy.algorithm() == Some(Algorithm::Random),
             "Policy random (round_robin is used)",
         ),
     ];

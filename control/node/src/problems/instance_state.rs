@@ -3,6 +3,7 @@
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::check::{NODE_MAINTENANCE, RELEASE_HOLD, SERVICE_MAINTENANCE};
+use callboard_proto::check_type::CheckType;
 use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::STARTED_META;
 use callboard_registry::CheckRow;
@@ -71,7 +72,7 @@ pub(super) fn is_maintenance(check_id: &str) -> bool {
 }
 
 fn is_probe(kind: &str) -> bool {
-    matches!(kind, "http" | "tcp" | "udp" | "grpc" | "h2ping" | "script")
+    CheckType::named(kind).is_some_and(CheckType::is_periodic)
 }
 
 impl InstanceState {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use callboard_proto::config_entry::{LoadBalancer, PassiveHealthCheck, UpstreamLimits};
+use callboard_proto::config_entry::{Algorithm, LoadBalancer, PassiveHealthCheck, UpstreamLimits};
 use callboard_proto::duration::GoDuration;
 
 use super::input::{ChainEnd, ClientKind, Input};
@@ -205,27 +205,32 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
                 .filter(|_| least.choice_count > 0),
         });
 
-    match (settings.policy.as_str(), client) {
-        ("ring_hash", _) | ("maglev", ClientKind::Grpc | ClientKind::GrpcCore) => Cluster {
-            lb_policy: Cluster::RING_HASH,
-            ring_hash_lb_config: ring,
-            ..cluster
-        },
-        ("maglev", ClientKind::Envoy) => Cluster {
+    match (
+        settings.algorithm().unwrap_or(Algorithm::RoundRobin),
+        client,
+    ) {
+        (Algorithm::RingHash, _) | (Algorithm::Maglev, ClientKind::Grpc | ClientKind::GrpcCore) => {
+            Cluster {
+                lb_policy: Cluster::RING_HASH,
+                ring_hash_lb_config: ring,
+                ..cluster
+            }
+        }
+        (Algorithm::Maglev, ClientKind::Envoy) => Cluster {
             lb_policy: Cluster::MAGLEV,
             ..cluster
         },
-        ("random", ClientKind::Envoy) => Cluster {
+        (Algorithm::Random, ClientKind::Envoy) => Cluster {
             lb_policy: Cluster::RANDOM,
             ..cluster
         },
-        ("least_request", ClientKind::Envoy) => Cluster {
+        (Algorithm::LeastRequest, ClientKind::Envoy) => Cluster {
             lb_policy: Cluster::LEAST_REQUEST,
             least_request_lb_config: least,
             ..cluster
         },
         // Libraries without the policy take the next one of the list.
-        ("least_request", ClientKind::Grpc | ClientKind::GrpcCore) => {
+        (Algorithm::LeastRequest, ClientKind::Grpc | ClientKind::GrpcCore) => {
             let round_robin =
                 TypedExtension::new("envoy.load_balancing_policies.round_robin", &RoundRobin {});
             let by_weight = WrrLocality {
@@ -243,6 +248,7 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
                 ..cluster
             }
         }
-        _ => cluster,
+        (Algorithm::RoundRobin, _)
+        | (Algorithm::Random, ClientKind::Grpc | ClientKind::GrpcCore) => cluster,
     }
 }

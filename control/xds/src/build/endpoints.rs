@@ -8,6 +8,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use callboard_proto::config_entry::{Algorithm, LoadBalancer};
+
 use super::input::{Backend, ChainEnd, ClientKind, Input};
 use crate::message::{
     Address, ClusterLoadAssignment, Endpoint, LbEndpoint, Locality, LocalityLbEndpoints,
@@ -34,9 +36,8 @@ enum Grouping {
 /// A client calls a later priority only as the earlier ones fail. A *level* is the localities of
 /// one priority.
 pub(super) fn assignment(input: &Input<'_>, end: &ChainEnd<'_>) -> ClusterLoadAssignment {
-    let is_ring = end
-        .policy
-        .is_some_and(|policy| matches!(policy.policy.as_str(), "ring_hash" | "maglev"));
+    let algorithm = end.policy.and_then(LoadBalancer::algorithm);
+    let is_ring = algorithm.is_some_and(Algorithm::hashes);
     let grouping = match input.client {
         ClientKind::Grpc | ClientKind::GrpcCore if !is_ring => Grouping::ByWeight,
         _ => Grouping::Together,

@@ -8,6 +8,7 @@ use callboard_cluster::commit;
 use callboard_cluster::identity::VERSION;
 use callboard_proto::acl::Level;
 use callboard_proto::check::CheckOwner;
+use callboard_proto::check_type::CheckType;
 use serde_json::{Value, json};
 
 use super::instances::local;
@@ -144,7 +145,10 @@ fn agent_stats(api: &Api) -> Value {
         .checks_on(node)
         .filter(|check| check.owner == CheckOwner::Agent)
         .collect();
-    let ttl_checks = checks.iter().filter(|check| &*check.kind == "ttl").count();
+    let ttl_checks = checks
+        .iter()
+        .filter(|check| CheckType::named(&check.kind) == Some(CheckType::Ttl))
+        .count();
 
     json!({
         "check_monitors": (checks.len() - ttl_checks).to_string(),

@@ -11,6 +11,7 @@ use callboard_proto::api::limits::{ADDRESS_MAX, ADDRESSES_MAX, META_KEY_MAX, TEX
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
+use callboard_proto::check_type::CheckType;
 use callboard_proto::name::NAME_MAX;
 use callboard_proto::text::{Meta, Text, clip};
 use callboard_proto::{
@@ -286,17 +287,7 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         Unknown::Ignore,
     )?;
 
-    let probes = [
-        ("http", &request.http),
-        ("tcp", &request.tcp),
-        ("udp", &request.udp),
-        ("grpc", &request.grpc),
-        ("h2ping", &request.h2ping),
-    ];
-    let kind = probes
-        .iter()
-        .find(|(_, address)| !address.is_empty())
-        .map_or("", |(kind, _)| kind);
+    let kind = request.network_type().map_or("", CheckType::name);
 
     // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control
     // nodes cannot run it.
