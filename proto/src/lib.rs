@@ -46,6 +46,8 @@ pub mod filter;
 #[cfg(feature = "server")]
 pub mod hcl;
 #[doc(hidden)]
+pub mod histogram;
+#[doc(hidden)]
 pub mod http2;
 pub mod index;
 pub mod instance;

@@ -6,6 +6,7 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use callboard_proto::histogram::Histogram;
 use parking_lot::Mutex;
 
 /// The length of an interval, in seconds.
@@ -79,36 +80,6 @@ pub fn until_next_interval() -> Duration {
 
 /// The quantiles that are shown.
 pub const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
-
-/// Counts values by magnitude, with four buckets for each doubling. The first bucket is for a
-/// microsecond and less.
-#[derive(Debug, Default)]
-struct Spread(Vec<u32>);
-
-impl Spread {
-    const BUCKETS_PER_DOUBLING: f64 = 4.0;
-
-    fn add(&mut self, millis: f64) {
-        let bucket = ((millis * 1000.0).max(1.0).log2() * Self::BUCKETS_PER_DOUBLING) as usize;
-        if self.0.len() <= bucket {
-            self.0.resize(bucket + 1, 0);
-        }
-        self.0[bucket] += 1;
-    }
-
-    /// The upper end of the bucket that holds the quantile; not a number without values.
-    fn quantile(&self, share: f64) -> f64 {
-        let total: u64 = self.0.iter().map(|count| u64::from(*count)).sum();
-        let mut left = (total as f64 * share).ceil() as u64;
-        for (bucket, count) in self.0.iter().enumerate() {
-            left = left.saturating_sub((*count).into());
-            if left == 0 && total > 0 {
-                return ((bucket + 1) as f64 / Self::BUCKETS_PER_DOUBLING).exp2() / 1000.0;
-            }
-        }
-        f64::NAN
-    }
-}
 
 /// A sample of the values, whose step doubles so that memory is bounded.
 #[derive(Debug, Default)]
@@ -215,8 +186,8 @@ pub(crate) struct Window {
     current: Sample,
     last: Sample,
     total: Sample,
-    current_spread: Spread,
-    last_spread: Spread,
+    current_spread: Histogram,
+    last_spread: Histogram,
     current_values: Subsample,
     last_values: Subsample,
 }
@@ -226,7 +197,8 @@ impl Window {
         self.advance(slice);
         self.current.add(value);
         self.total.add(value);
-        self.current_spread.add(value);
+        let took = Duration::try_from_secs_f64(value / 1000.0);
+        self.current_spread.record(took.unwrap_or_default());
         self.current_values.add(value);
     }
 
@@ -240,14 +212,15 @@ impl Window {
         }
     }
 
-    /// The quantiles of what [`Window::last`] returns.
+    /// The quantiles of what [`Window::last`] returns; not a number without values.
     fn quantiles(&self) -> [f64; QUANTILES.len()] {
         let spread = if self.slice == 0 {
             &self.current_spread
         } else {
             &self.last_spread
         };
-        QUANTILES.map(|share| spread.quantile(share))
+        let millis = |micros: u64| micros as f64 / 1000.0;
+        QUANTILES.map(|share| spread.quantile_us(share).map_or(f64::NAN, millis))
     }
 
     /// Everything since the start.
@@ -290,7 +263,7 @@ mod tests {
         window.observe(1, 0.0);
         assert!(window.quantiles()[0] > 1.0, "the complete interval");
         window.last(2);
-        assert_eq!(window.quantiles()[0], 2_f64.powf(0.25) / 1000.0);
+        assert_eq!(window.quantiles()[0], 0.0);
     }
 
     #[test]

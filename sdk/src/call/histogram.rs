@@ -1,21 +1,13 @@
 //! A histogram of recent latencies, without a lock: two windows that take turns.
 //!
-//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of
-//! two, and the three bits below it select one of eight steps. So percentiles are accurate to about
-//! 12 %.
-//!
 //! The older window is cleared when the newer one is full of samples or too old. Pure: time is an
 //! argument. Used by `hedge`.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
-/// The bits of a sample that select its step within a power of two.
-const STEP_BITS: u64 = 3;
-/// Buckets per power of two.
-const STEPS: u64 = 1 << STEP_BITS;
-/// Up to 2^36 µs, about 19 hours. Longer latencies count in the last bucket.
-const BUCKETS: usize = 34 * STEPS as usize;
+use callboard_proto::histogram::{BUCKETS, bucket, quantile_us};
+
 /// After this many samples the windows change places.
 const SAMPLES: u32 = 4096;
 /// They also change places after this time.
@@ -111,52 +103,12 @@ impl Histogram {
     /// without samples.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<u64> {
-        let total = self.len();
-        if total == 0 {
-            return None;
-        }
-
-        let rank = ((total as f64 * share.clamp(0.0, 1.0)).ceil() as u64).max(1);
-        let mut samples_so_far = 0;
-        for bucket_index in 0..BUCKETS {
-            for window in &self.windows {
-                samples_so_far += u64::from(window.counts[bucket_index].load(Relaxed));
-            }
-            if samples_so_far >= rank {
-                return Some(upper(bucket_index));
-            }
-        }
-
-        // Another thread has cleared a window meanwhile.
-        None
+        // This is also none if another thread clears a window meanwhile.
+        quantile_us(share, self.len(), |bucket| {
+            let counts = self.windows.iter().map(|window| &window.counts[bucket]);
+            counts.map(|count| u64::from(count.load(Relaxed))).sum()
+        })
     }
-}
-
-/// Returns the bucket of a sample. The buckets are in rows of eight: the first row has the values 0
-/// to 7, and each further row one power of two.
-fn bucket(micros: u64) -> usize {
-    if micros < STEPS {
-        return micros as usize;
-    }
-
-    // The width of a bucket in this row is 2^shift.
-    let shift = u64::from(micros.ilog2()) - STEP_BITS;
-    let row = shift + 1;
-    let step = (micros >> shift) - STEPS;
-    ((row * STEPS + step) as usize).min(BUCKETS - 1)
-}
-
-/// Returns the largest value of a bucket.
-fn upper(bucket_index: usize) -> u64 {
-    let row = bucket_index as u64 / STEPS;
-    let step = bucket_index as u64 % STEPS;
-    if row == 0 {
-        return step;
-    }
-
-    let shift = row - 1;
-    let start_of_next_bucket = (STEPS + step + 1) << shift;
-    start_of_next_bucket - 1
 }
 
 #[cfg(test)]
@@ -207,13 +159,6 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn a_bucket_is_an_eighth_wide(micros in 0u64..(1 << 35)) {
-            let end = upper(bucket(micros));
-            prop_assert!(end >= micros && end - micros <= micros / 8, "{} {}", micros, end);
-            prop_assert!(bucket(end) == bucket(micros) && bucket(end + 1) == bucket(micros) + 1);
-        }
-
         #[test]
         fn a_quantile_has_its_share_of_samples_below_it(samples in proptest::collection::vec(1u64..10_000_000, 1..300), share in 0.0f64..1.0) {
             let histogram = Histogram::default();

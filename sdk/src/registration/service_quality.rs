@@ -1,19 +1,17 @@
 //! The service quality of this process, measured where requests are served: latency, throughput and
 //! failures over the last half minute, and resident memory.
 //!
-//! The window has six slots of five seconds, each with a count and a histogram of four steps per
-//! octave, so a percentile is at most 25 % too high. Pure: time is an
+//! The window has six slots of five seconds, each with a count and a histogram. Pure: time is an
 //! argument. Filled by [`super::InFlight`], sent with every heartbeat.
 
 use std::time::Duration;
 
 use callboard_proto::definition::Figures;
+use callboard_proto::histogram::{Histogram, quantile_us};
 use tokio::time::Instant;
 
 const SLOT_COUNT: usize = 6;
 const PERIOD_LENGTH: Duration = Duration::from_secs(5);
-/// Four steps per octave, from a microsecond to more than an hour.
-const STEPS: usize = 128;
 
 /// The service quality of the last half minute.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -43,24 +41,31 @@ struct Slot {
     period: u64,
     requests: u64,
     failed: u64,
-    steps: [u32; STEPS],
+    durations: Histogram,
 }
 
 impl Slot {
-    fn empty(period: u64) -> Self {
+    fn new() -> Self {
         Self {
-            period,
+            period: 0,
             requests: 0,
             failed: 0,
-            steps: [0; STEPS],
+            durations: Histogram::preallocated(),
         }
+    }
+
+    fn begin(&mut self, period: u64) {
+        self.period = period;
+        self.requests = 0;
+        self.failed = 0;
+        self.durations.clear();
     }
 }
 
 impl Default for Meter {
     fn default() -> Self {
         Self {
-            slots: std::array::from_fn(|_| Slot::empty(0)),
+            slots: std::array::from_fn(|_| Slot::new()),
             began: None,
         }
     }
@@ -73,13 +78,12 @@ impl Meter {
         let slot = &mut self.slots[(period % SLOT_COUNT as u64) as usize];
         // The slots are a ring: this one may still have the counts of an earlier round.
         if slot.period != period {
-            *slot = Slot::empty(period);
+            slot.begin(period);
         }
 
         slot.requests += 1;
         slot.failed += u64::from(failed);
-        let step = &mut slot.steps[step(took)];
-        *step = step.saturating_add(1);
+        slot.durations.record(took);
     }
 
     /// Returns the throughput, error rate and latency of the requests that this process served in
@@ -135,33 +139,13 @@ fn percentile<'a>(
     requests: u64,
     share: f64,
 ) -> Duration {
-    let rank = (share * requests as f64).ceil().max(1.0) as u64;
-
-    let mut counted = 0;
-    for step in 0..STEPS {
-        for slot in window.clone() {
-            counted += u64::from(slot.steps[step]);
-        }
-        if counted >= rank {
-            return upper(step);
-        }
-    }
-    Duration::ZERO
-}
-
-/// The step of a duration: its octave in microseconds, and the two bits below the highest one.
-fn step(took: Duration) -> usize {
-    let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).max(4);
-    let octave = micros.ilog2();
-    let quarter = (micros >> (octave - 2)) & 3;
-    (((octave - 2) * 4) as usize + quarter as usize).min(STEPS - 1)
-}
-
-/// The longest duration of a step.
-fn upper(step: usize) -> Duration {
-    let octave = step / 4 + 2;
-    let quarter = step as u64 % 4;
-    Duration::from_micros((5 + quarter) << (octave - 2))
+    let count = |bucket| {
+        window
+            .clone()
+            .map(|slot| slot.durations.count(bucket))
+            .sum()
+    };
+    Duration::from_micros(quantile_us(share, requests, count).unwrap_or_default())
 }
 
 /// Combines the metrics that the application reports, which take precedence, with the measured
@@ -194,8 +178,6 @@ pub(super) fn figures(
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
@@ -275,13 +257,5 @@ mod tests {
             "without a request there is no latency"
         );
         assert_eq!(figures(None, None, None), None);
-    }
-
-    proptest! {
-        #[test]
-        fn a_step_is_at_most_a_quarter_too_high(micros in 4u64..1 << 33) {
-            let upper = upper(step(Duration::from_micros(micros))).as_micros() as u64;
-            prop_assert!(upper >= micros && upper - micros <= micros / 4 + 1, "{} {}", micros, upper);
-        }
     }
 }
