@@ -6,7 +6,8 @@
 //! - pure: `schedule` (when a check runs, and how many results in a row count), `limits` (service
 //!   quality), `alias`, `ttl`, `output` and `redirect`;
 //! - one file per kind: `http`, `tcp`, `udp`, `grpc`, `h2ping`, `script` and `closure`;
-//! - below them: `dial` (addresses, connections), `tls`, `http2`, and `process` (memory and CPU);
+//! - below them: `dial` (addresses, connections), `tls`, `http2`, `process_group`, and `process`
+//!   (memory and CPU);
 //! - what every kind returns: a `response` or an `error`.
 //!
 //! Knows neither the registry nor its client: control nodes, sidecars and applications decide what
@@ -30,6 +31,9 @@ pub mod open_files;
 #[doc(hidden)]
 pub mod output;
 mod probe;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod process_group;
 mod process_usage;
 mod redirect;
 mod response;

@@ -1,5 +1,4 @@
-//! A child process in its own process group, which can be stopped together with everything that it
-//! started.
+//! A program that a node or a command runs, and how it is ended.
 //!
 //! Used by `lock`, `exec` and the watches of the agent. Processes that the child leaves in the
 //! background when it exits by itself keep running, as with Consul. The command `watch` uses
@@ -7,28 +6,22 @@
 //! signals reach both. Health checks run through the SDK.
 
 use std::io;
-use std::os::fd::OwnedFd;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use callboard::check::open_files;
-use rustix::io::Errno;
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid,
-};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::unix::pipe::Receiver;
+use callboard::check::process_group::ProcessGroup;
+pub(crate) use callboard::check::process_group::ProcessOutput;
+use rustix::process::Signal;
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::timeout;
 
 /// How long the process group may take to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
 /// How long a killed group may take to disappear. Only processes that are blocked in the kernel
 /// need any time.
 const KILLED_MAX: Duration = Duration::from_secs(1);
-/// The pause between two checks of a process group. The system does not report the exit of
-/// processes that are not children.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Environment variables with tokens of this process. Programs that other users registered or sent
 /// do not get them.
@@ -90,8 +83,7 @@ pub fn command(words: &[String], by_shell: bool) -> Result<Command, ProgramError
 #[derive(Debug)]
 pub struct ChildProcess {
     child: Child,
-    /// The process group; `None` once it must not be stopped any more.
-    group: Option<Pid>,
+    group: ProcessGroup,
 }
 
 impl ChildProcess {
@@ -105,7 +97,8 @@ impl ChildProcess {
         } else {
             Stdio::null()
         });
-        ChildProcess::spawn(command).map_err(ProgramError::Start)
+        let (child, group) = ProcessGroup::spawn(&mut command).map_err(ProgramError::Start)?;
+        Ok(ChildProcess { child, group })
     }
 
     /// Starts a command without input. Standard output and error share one pipe, which keeps their
@@ -139,29 +132,9 @@ impl ChildProcess {
         mut command: Command,
         input: Stdio,
     ) -> io::Result<(ChildProcess, ProcessOutput)> {
-        let (reader, writer) = io::pipe()?;
-        // Before the start: a failure afterwards would leave a process running unobserved.
-        let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-        command
-            .stdout(writer.try_clone()?)
-            .stderr(writer)
-            .stdin(input);
-
-        // Dropping the command closes our copies of the writing end, so that the pipe ends with
-        // the processes.
-        Ok((
-            ChildProcess::spawn(command)?,
-            ProcessOutput {
-                pipe,
-                is_open: true,
-            },
-        ))
-    }
-
-    fn spawn(mut command: Command) -> io::Result<ChildProcess> {
-        let child = command.process_group(0).spawn()?;
-        let group = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        Ok(ChildProcess { child, group })
+        command.stdin(input);
+        let (child, group, output) = ProcessGroup::spawn_piped(command)?;
+        Ok((ChildProcess { child, group }, output))
     }
 
     /// Waits for the program to exit; background processes that it left keep running. Cancel safe.
@@ -170,7 +143,7 @@ impl ChildProcess {
     /// If the system does not report the exit status.
     pub async fn wait(&mut self) -> Result<ExitStatus, ProgramError> {
         let status = self.child.wait().await.map_err(ProgramError::Wait)?;
-        self.group = None;
+        self.group.release();
         Ok(status)
     }
 
@@ -185,102 +158,33 @@ impl ChildProcess {
     }
 
     async fn end_within(&mut self, grace: Duration) -> Result<ExitStatus, ProgramError> {
-        let grace = Instant::now() + grace;
-        self.signal(Signal::TERM);
-        let exited = timeout_at(grace, self.child.wait()).await;
-        // Processes that the program started may take longer than the program itself.
-        if !(exited.is_ok() && self.is_empty_by(grace).await) {
-            self.signal(Signal::KILL);
+        self.group.signal(Signal::TERM);
+        if let Ok(status) = timeout(grace, self.until_all_have_ended()).await {
+            return status;
         }
-        let status = match exited {
-            Ok(status) => status,
-            Err(_) => self.child.wait().await,
-        };
-        self.is_empty_by(Instant::now() + KILLED_MAX).await;
-        self.group = None;
+
+        self.group.signal(Signal::KILL);
+        let status = self.child.wait().await;
+        // A process that is blocked in the kernel is not waited for.
+        let _elapsed = timeout(KILLED_MAX, self.group.until_empty()).await;
+        self.group.release();
         status.map_err(ProgramError::Wait)
     }
 
-    /// Waits until the process group is empty; false if the deadline passed.
-    ///
-    /// The kernel does not reuse a group id while the group has a member, running or not yet waited
-    /// for. The checks start right after the leader was waited for, so they see the same group
-    /// unless all ids are used up between two checks.
-    async fn is_empty_by(&mut self, deadline: Instant) -> bool {
-        while let Some(group) = self.group {
-            // As the first process of a container, this process inherits orphans and must wait for
-            // them.
-            // An error means that there is none.
-            let _ = waitid(
-                WaitId::Pgid(Some(group)),
-                WaitIdOptions::EXITED | WaitIdOptions::NOHANG,
-            );
-            if test_kill_process_group(group) == Err(Errno::SRCH) {
-                self.group = None;
-            } else if Instant::now() >= deadline {
-                return false;
-            } else {
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        true
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(group) = self.group {
-            // An error means that the process is already gone.
-            let _ = kill_process_group(group, signal);
-        }
-    }
-}
-
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
-    }
-}
-
-/// The output of a program.
-#[derive(Debug)]
-pub(crate) struct ProcessOutput {
-    pipe: Receiver,
-    is_open: bool,
-}
-
-impl ProcessOutput {
-    /// Reads the next output; waits for ever at the end of the output. Cancel safe.
-    ///
-    /// # Errors
-    /// If the pipe cannot be read.
-    pub(crate) async fn next(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.is_open {
-            let read = self.pipe.read(buffer).await?;
-            if read > 0 {
-                return Ok(read);
-            }
-            self.is_open = false;
-        }
-        std::future::pending().await
-    }
-
-    /// Reads the output that is already there, without waiting for background processes.
-    pub(crate) fn read_available(&self, buffer: &mut [u8]) -> usize {
-        loop {
-            // Read from the descriptor, which never blocks: tokio may not know yet that there is
-            // data.
-            match rustix::io::read(&self.pipe, &mut *buffer) {
-                Ok(read) => return read,
-                Err(rustix::io::Errno::INTR) => {}
-                // Nothing now, or the end of the output.
-                Err(_) => return 0,
-            }
-        }
+    /// Processes that the program has started may take longer than the program itself.
+    async fn until_all_have_ended(&mut self) -> Result<ExitStatus, ProgramError> {
+        let status = self.child.wait().await;
+        self.group.until_empty().await;
+        status.map_err(ProgramError::Wait)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::os::unix::process::ExitStatusExt as _;
+
+    use rustix::process::Pid;
+    use tokio::io::AsyncReadExt as _;
 
     use super::*;
 
@@ -332,9 +236,13 @@ mod tests {
     }
 
     /// Reads until every process has closed the writing end, which means that all are gone.
-    async fn last_words(mut output: ProcessOutput) -> String {
+    async fn last_words(output: ProcessOutput) -> String {
         let mut output_text = String::new();
-        output.pipe.read_to_string(&mut output_text).await.unwrap();
+        output
+            .into_pipe()
+            .read_to_string(&mut output_text)
+            .await
+            .unwrap();
         output_text
     }
 

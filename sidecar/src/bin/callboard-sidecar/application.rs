@@ -8,27 +8,26 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
-use std::time::Duration;
 
 use anyhow::Context;
 use callboard::check::open_files;
+use callboard::check::process_group::ProcessGroup;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 
-use crate::process_group::ProcessGroup;
 use crate::signals::SignalFlags;
+use crate::watchdog::Watchdog;
 
-/// How often a shutdown looks for remaining processes.
-const POLL: Duration = Duration::from_millis(20);
 /// A shell reports a process that a signal has ended with this number plus that of the signal.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// A running application. It is killed when this is dropped.
 pub(crate) struct Application {
+    // Fields are dropped in order, so the group is killed while its watchdog still runs.
     group: ProcessGroup,
-    first_process: Pid,
+    _watchdog: Watchdog,
     stop_signal: Option<Signal>,
     status: watch::Receiver<Option<ExitStatus>>,
 }
@@ -53,14 +52,15 @@ impl Application {
         } else {
             Stdio::inherit()
         };
-        let (child, pid) = spawn(command, variables, |it| it.process_group(0).stdin(stdin))?;
+        let started = ProcessGroup::spawn(prepare(command, variables)?.stdin(stdin));
+        let (child, group) = started.with_context(|| format!("starting {}", command[0]))?;
+        let pid = group.id();
 
-        // A watchdog process kills the group if the sidecar dies, even by SIGKILL.
-        let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
+        let watchdog = Watchdog::start(pid).context("starting the watchdog of the application")?;
         let status = watch_exit(child);
         let application = Application {
             group,
-            first_process: pid,
+            _watchdog: watchdog,
             stop_signal: signals.stop(),
             status,
         };
@@ -96,11 +96,11 @@ impl Application {
 
     /// Asks the application to end, and waits for the exit of all its processes.
     pub(crate) async fn terminate(&self) {
-        ProcessGroup::adopt_orphans();
+        adopt_orphans();
 
         // A server with a signal of its own stops its workers itself, which may read it differently.
         if let Some(signal) = self.stop_signal.filter(|_| self.status().is_none()) {
-            match kill_process(self.first_process, signal) {
+            match kill_process(self.group.id(), signal) {
                 Ok(()) => self.ended().await,
                 Err(error) => {
                     tracing::warn!(%error, "could not send the stop signal; sending SIGTERM");
@@ -110,9 +110,7 @@ impl Application {
 
         self.group.signal(Signal::TERM);
         self.ended().await;
-        while !self.group.is_empty() {
-            tokio::time::sleep(POLL).await;
-        }
+        self.group.until_empty().await;
     }
 
     /// None while it runs.
@@ -145,29 +143,43 @@ pub(crate) fn with_port(command: &[String], port: Option<u16>) -> Vec<String> {
     words.collect()
 }
 
-/// Starts a command with further variables. Returns its process, which is killed when it is dropped.
-pub(crate) fn spawn(
-    command: &[String],
-    variables: &BTreeMap<String, String>,
-    adapt: impl FnOnce(&mut Command) -> &mut Command,
-) -> anyhow::Result<(Child, Pid)> {
-    let (program, arguments) = command.split_first().context("no command")?;
+/// Builds a command with further variables. Its process is killed when it is dropped.
+fn prepare(words: &[String], variables: &BTreeMap<String, String>) -> anyhow::Result<Command> {
+    let (program, arguments) = words.split_first().context("no command")?;
 
     // The sidecar has raised its own limit on open files; this command gets the original limit.
-    let child = adapt(&mut open_files::command(program))
+    let mut command = open_files::command(program);
+    command
         .args(arguments)
         .envs(variables)
         // Only the sidecar speaks for the systemd unit.
         .env_remove("NOTIFY_SOCKET")
-        .kill_on_drop(true)
-        .spawn()
-        .with_context(|| format!("starting {program}"))?;
+        .kill_on_drop(true);
+    Ok(command)
+}
+
+/// Starts a command in the process group of the sidecar, so that it can use the terminal.
+pub(crate) fn spawn(
+    command: &[String],
+    variables: &BTreeMap<String, String>,
+) -> anyhow::Result<(Child, Pid)> {
+    let child = prepare(command, variables)?.spawn();
+    let child = child.with_context(|| format!("starting {}", command[0]))?;
 
     let pid = child
         .id()
         .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
         .context("no process id")?;
     Ok((child, pid))
+}
+
+/// An ended process counts as a member of its group until it is reaped, which the first process of a
+/// container may never do.
+fn adopt_orphans() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
+        tracing::debug!(%error, "could not adopt the children of the application");
+    }
 }
 
 /// Installs a handler for each signal that is passed on to the application.

@@ -36,7 +36,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     callboard::check::open_files::raise();
     let server = Server::bind_extended(config, None, Inherited::default()).await?;
     let command = with_upstream_port(command, &server)?;
-    let (child, pid) = spawn(&command, &server.environment(), |it| it)?;
+    let (child, pid) = spawn(&command, &server.environment())?;
 
     let ended = CancellationToken::new();
     let mut waiting = pin!(async {

@@ -12,12 +12,12 @@ mod log;
 mod log_queue;
 mod panics;
 mod process;
-mod process_group;
 mod reload;
 mod serve;
 mod signals;
 mod systemd;
 mod tail;
+mod watchdog;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -170,8 +170,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // The sidecar starts this binary again, as the launcher of a program or as the watchdog.
-    if let Some(code) = callboard::check::open_files::launch().or_else(process_group::run_watchdog)
-    {
+    if let Some(code) = callboard::check::open_files::launch().or_else(watchdog::run) {
         return code;
     }
 
