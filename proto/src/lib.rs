@@ -64,6 +64,8 @@ pub mod ports;
 pub mod position;
 #[cfg(feature = "server")]
 pub mod prepared;
+#[doc(hidden)]
+pub mod prometheus;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;

@@ -166,8 +166,10 @@ async fn serve_metrics(listener: TcpListener, report: watch::Receiver<Report>) -
 
         let report = report.clone();
         let service = service_fn(move |_| {
-            let response = http::Response::builder()
-                .header(http::header::CONTENT_TYPE, "text/plain; version=0.0.4");
+            let response = http::Response::builder().header(
+                http::header::CONTENT_TYPE,
+                callboard_proto::prometheus::CONTENT_TYPE,
+            );
             std::future::ready(response.body(report.borrow().metrics()))
         });
         tokio::spawn(

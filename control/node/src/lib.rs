@@ -53,7 +53,7 @@ pub mod definitions;
 pub mod dns;
 pub mod event;
 pub mod exec;
-mod gauge_guard;
+mod gauge;
 pub mod health;
 pub mod host;
 pub mod local_state;

@@ -15,6 +15,7 @@ use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
 use callboard_node::datacenters::copies::{Copies, CopyView, instance_for_wan, node_for_wan};
+use callboard_node::telemetry::Gauge;
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;
@@ -27,7 +28,6 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName, ports};
 use callboard_registry::{CHAIN_KINDS, ChangedTopics, InstanceRow, Registry, Topic};
 use parking_lot::Mutex;
-use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
 
 use crate::build::{self, Backend, ClientKind, Input, Resource};

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use callboard_node::telemetry::Gauge;
 use parking_lot::Mutex;
-use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
 
 /// The ignored rules of all services that xDS clients of this node call, with the number of their

@@ -52,7 +52,7 @@ impl Rejected {
     /// rejects and why.
     pub(crate) fn nack(&mut self, xds: &Xds, client: &Client, kind: Kind, reason: &str) {
         let metrics = xds.telemetry.xds();
-        metrics.refused.inc();
+        metrics.count_refusal();
         warn!(
             client = client.id,
             kind = kind.url(),

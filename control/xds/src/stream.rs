@@ -193,7 +193,7 @@ impl ClientStream {
             if held_until.is_none()
                 && let Some(response) = self.due()
             {
-                self.xds.telemetry.xds().responses.inc();
+                self.xds.telemetry.xds().count_response();
                 return Ok(Some(response));
             }
 

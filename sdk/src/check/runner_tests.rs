@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use CheckStatus::{Critical, Passing, Warning};
-use callboard_proto::definition::{LatencyLimit, Limit, Limits, Thresholds};
+use callboard_proto::definition::{LatencyLimit, Limit, Limits, Probe, Thresholds};
 use tokio::sync::mpsc;
 
 use super::*;

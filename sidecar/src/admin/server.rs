@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use callboard::mesh::Mesh;
+use callboard_proto::prometheus;
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -23,7 +24,7 @@ use crate::edge::status::EdgeStatus;
 use crate::ports::socket::Listener;
 use crate::registration::{ApplicationReadiness, Liveness};
 use crate::telemetry::access_log::AccessLog;
-use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
+use crate::telemetry::scrape::Scrape;
 use crate::upstreams::directory::Directory;
 use crate::worker::{ShutdownPhase, Worker};
 
@@ -186,13 +187,7 @@ impl Admin {
             ready: self.unready().is_empty(),
         };
 
-        match scrape.into_text() {
-            Ok(page) => with_type(StatusCode::OK, TEXT_FORMAT, page),
-            Err(error) => text(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("encoding the metrics: {error}\n"),
-            ),
-        }
+        with_type(StatusCode::OK, prometheus::CONTENT_TYPE, scrape.into_text())
     }
 }
 

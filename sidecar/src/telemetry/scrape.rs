@@ -1,31 +1,19 @@
-//! The page `/metrics`: adds up the counters of all workers and encodes them with
-//! `prometheus-client`.
-//!
-//! The format is Prometheus' text format 0.0.4. OpenMetrics would give the gauge
-//! `callboard_sidecar_connections` and the counter `callboard_sidecar_connections_total` the same
-//! family name, which it forbids.
+//! The page `/metrics`: adds up the counters of all workers.
 
-use std::fmt;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use callboard::call::CallCounts;
 use callboard_proto::api::traffic::BOUNDS_US;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::text::encode_registry;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, MetricEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
+use callboard_proto::prometheus::{Metric, Page};
 
 use super::metrics::{
     CLASSES, Counters, InstanceView, UpstreamView, WorkerCounters, durations, failures,
 };
 use crate::clients::limits::Limit;
 use crate::outcome::{CallOutcome, Failure};
-
-/// The content type of [`Scrape::into_text`].
-pub(crate) const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The sources of all metrics for one request to `/metrics`.
 #[derive(Debug)]
@@ -38,79 +26,62 @@ pub(crate) struct Scrape {
     pub(crate) ready: bool,
 }
 
-impl Collector for Scrape {
-    fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
-        self.process(&mut page)?;
-        self.requests(&mut page)?;
-        self.retries(&mut page)?;
-        self.services(&mut page)?;
-        self.instances(&mut page)
-    }
-}
-
 impl Scrape {
-    /// Encodes the page.
-    pub(crate) fn into_text(self) -> Result<String, fmt::Error> {
-        let mut registry = Registry::default();
-        let mut text = String::new();
-        registry.register_collector(Box::new(self));
-        encode_registry(&mut text, &registry)?;
-
-        // The library writes `le="1.0"`. Prometheus 2 compares labels as text, and users' queries
-        // select `le="1"`.
-        for bound in BOUNDS_US.map(seconds) {
-            if bound.fract() == 0.0 {
-                text = text.replace(&format!("{{le=\"{bound}.0\""), &format!("{{le=\"{bound}\""));
-            }
-        }
-        Ok(text)
+    /// Writes the page.
+    pub(crate) fn into_text(self) -> String {
+        let mut page = Page::default();
+        self.process(&mut page);
+        self.requests(&mut page);
+        self.retries(&mut page);
+        self.services(&mut page);
+        self.instances(&mut page);
+        page.into_text()
     }
 
-    /// Writes the Prometheus metrics that concern the whole sidecar, not one service, to the
-    /// `/metrics` page. `family` begins a metric, and `single` gives it one value without labels.
-    fn process(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        self.family(page, "callboard_build_info", "Version of the sidecar.")?
-            .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1_u64)?;
+    /// Writes the metrics that concern the whole sidecar, not one service.
+    fn process(&self, page: &mut Page) {
+        page.metric("callboard_build_info", "Version of the sidecar.")
+            .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1_u64);
 
         let help = "1 when /ready reports success.";
-        self.family(page, "callboard_sidecar_ready", help)?
-            .single(self.ready.into())?;
+        page.metric("callboard_sidecar_ready", help)
+            .single(u8::from(self.ready));
 
         let help = "Client connections open.";
-        self.family(page, "callboard_sidecar_connections", help)?
-            .single(self.sum_of_workers(|worker| &worker.open))?;
+        page.metric("callboard_sidecar_connections", help)
+            .single(self.sum_of_workers(|worker| &worker.open));
 
         let help = "Client connections accepted.";
-        self.family(page, "callboard_sidecar_connections_total", help)?
-            .single(self.sum_of_workers(|worker| &worker.accepted))?;
+        page.metric("callboard_sidecar_connections_total", help)
+            .single(self.sum_of_workers(|worker| &worker.accepted));
 
         let help = "Failed accept calls.";
-        self.family(page, "callboard_sidecar_accept_errors_total", help)?
-            .single(self.sum_of_workers(|worker| &worker.accept_errors))?;
+        page.metric("callboard_sidecar_accept_errors_total", help)
+            .single(self.sum_of_workers(|worker| &worker.accept_errors));
 
         let help = "Requests and TCP connections without a certificate that only permissive mode \
                     has admitted.";
-        self.family(page, "callboard_sidecar_plaintext_total", help)?
-            .single(self.sum_of_workers(|worker| &worker.plaintext))?;
+        page.metric("callboard_sidecar_plaintext_total", help)
+            .single(self.sum_of_workers(|worker| &worker.plaintext));
 
         let help = "Connections that the edge has closed before their first request: for \
                     client_connections_max, or in the TLS handshake.";
-        let mut refused = self.family(page, "callboard_sidecar_edge_refused_total", help)?;
+        let mut refused = page.metric("callboard_sidecar_edge_refused_total", help);
         let over_limit = self.sum_of_workers(|worker| &worker.over_limit);
-        refused.sample(&[("reason", "client-limit")], over_limit)?;
+        refused.sample(&[("reason", "client-limit")], over_limit);
         let failed_handshakes = self.sum_of_workers(|worker| &worker.failed_handshakes);
-        refused.sample(&[("reason", "handshake")], failed_handshakes)?;
+        refused.sample(&[("reason", "handshake")], failed_handshakes);
 
         let help = "Times that clients have reached a limit.";
-        let mut limits = self.family(page, "callboard_sidecar_limits_reached_total", help)?;
+        let mut limits = page.metric("callboard_sidecar_limits_reached_total", help);
         for (limit, times) in &self.limits {
-            limits.sample(&[("limit", limit.name())], *times)?;
+            limits.sample(&[("limit", limit.name())], *times);
         }
 
         // Only these kinds of failure occur before a request has an upstream.
         let help = "Requests refused because they named no available service, or for a limit of \
                     their client at the edge.";
-        let mut unrouted = self.family(page, "callboard_sidecar_unrouted_total", help)?;
+        let mut unrouted = page.metric("callboard_sidecar_unrouted_total", help);
         for failure in [
             Failure::BadRequest,
             Failure::NoRoute,
@@ -118,141 +89,139 @@ impl Scrape {
             Failure::RateLimited,
         ] {
             let count = self.sum_of_workers(|worker| &worker.failures[failure as usize]);
-            unrouted.sample(&[("reason", failure.name())], count)?;
+            unrouted.sample(&[("reason", failure.name())], count);
         }
 
         let help = "Lines of the access log and spans that could not be written in time.";
-        self.family(page, "callboard_sidecar_log_dropped_total", help)?
-            .single(self.log_dropped)
+        page.metric("callboard_sidecar_log_dropped_total", help)
+            .single(self.log_dropped);
     }
 
-    /// Encodes how the requests to each service ended, and how long they took.
-    fn requests(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    /// Writes how the requests to each service ended, and how long they took.
+    fn requests(&self, page: &mut Page) {
         let help = "Requests by status class; error: no response from an instance.";
-        self.family(page, "callboard_client_requests_total", help)?
+        self.family(page, "callboard_client_requests_total", help)
             .by_service_and("class", |view| {
                 let classes = CLASSES.into_iter().enumerate();
                 classes.map(move |(class, name)| (name, sum(view, |set| &set.classes[class])))
-            })?;
+            });
 
         let help = "Ended requests and raw connections by outcome: success, failure or unanswered.";
-        self.family(page, "callboard_client_outcomes_total", help)?
+        self.family(page, "callboard_client_outcomes_total", help)
             .by_service_and("outcome", |view| {
                 CallOutcome::ALL.map(|outcome| {
                     let count = sum(view, |set| &set.outcomes[outcome as usize]);
                     (outcome.name(), count)
                 })
-            })?;
+            });
 
-        self.duration_histogram(page)?;
+        self.duration_histogram(page);
 
         let help = "Requests without a response from an instance, by reason.";
-        self.family(page, "callboard_client_failures_total", help)?
+        self.family(page, "callboard_client_failures_total", help)
             .by_service_and("reason", |view| {
                 Failure::ALL.map(|failure| (failure.name(), failures(&view.counters, failure)))
-            })
+            });
     }
 
-    fn duration_histogram(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    fn duration_histogram(&self, page: &mut Page) {
         let name = "callboard_client_request_duration_seconds";
         let help = "Time from a request to its response head.";
-        let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        let mut histogram = page.histogram(name, help);
 
         for view in &self.upstreams {
-            // The last counter is for the durations above every bound.
-            let counts = durations(&view.counters);
-            let bounds = BOUNDS_US.map(seconds).into_iter().chain([f64::INFINITY]);
-            let buckets: Vec<_> = bounds.zip(counts).collect();
-            let time = seconds(sum(view, |set| &set.duration_us));
-
             let labels = [("service", view.service.as_str())];
-            let mut series = histogram.encode_family(&labels)?;
-            series.encode_histogram::<NoLabelSet>(time, counts.iter().sum(), &buckets, None)?;
+            let time = seconds(sum(view, |set| &set.duration_us));
+            histogram.buckets(
+                &labels,
+                &BOUNDS_US.map(seconds),
+                &durations(&view.counters),
+                time,
+            );
         }
-        Ok(())
     }
 
-    /// Encodes the further attempts that the SDK has counted for each service.
-    fn retries(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    /// Writes the further attempts that the SDK has counted for each service.
+    fn retries(&self, page: &mut Page) {
         let help = "Attempts after the first.";
-        self.family(page, "callboard_client_retries_total", help)?
-            .of_calls(|calls| calls.retries)?;
+        self.family(page, "callboard_client_retries_total", help)
+            .of_calls(|calls| calls.retries);
 
         let help = "Additional requests sent to a second instance because the first was slow.";
-        self.family(page, "callboard_client_hedges_total", help)?
-            .of_calls(|calls| calls.hedges)?;
+        self.family(page, "callboard_client_hedges_total", help)
+            .of_calls(|calls| calls.hedges);
 
         let help = "Hedged requests that got a response before the original.";
-        self.family(page, "callboard_client_hedges_won_total", help)?
-            .of_calls(|calls| calls.hedges_won)?;
+        self.family(page, "callboard_client_hedges_won_total", help)
+            .of_calls(|calls| calls.hedges_won);
 
         let help = "Retries refused by the retry budget.";
-        self.family(page, "callboard_client_retries_refused_total", help)?
-            .of_calls(|calls| calls.refused_by_budget)
+        self.family(page, "callboard_client_retries_refused_total", help)
+            .of_calls(|calls| calls.refused_by_budget);
     }
 
     /// Writes the Prometheus metrics about the endpoints and the tunnels of each upstream service
     /// to the `/metrics` page. `family` begins a metric. `by_service` gives it one value for each
     /// service, and `by_service_and` splits that value by a second label.
-    fn services(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    fn services(&self, page: &mut Page) {
         let help = "Ejections of endpoints by this process.";
-        self.family(page, "callboard_client_ejections_total", help)?
-            .by_service(|view| view.ejections)?;
+        self.family(page, "callboard_client_ejections_total", help)
+            .by_service(|view| view.ejections);
 
         let help = "Endpoints of a service by state; aside: ejected by this process.";
-        self.family(page, "callboard_client_endpoints", help)?
+        self.family(page, "callboard_client_endpoints", help)
             .by_service_and("state", |view| {
                 [
                     ("healthy", view.healthy),
                     ("unhealthy", view.unhealthy),
                     ("aside", view.ejected),
                 ]
-            })?;
+            });
 
         let help = "Time since the catalog was last confirmed.";
-        self.family(page, "callboard_client_snapshot_age_seconds", help)?
-            .by_service(|view| view.age.as_secs_f64())?;
+        self.family(page, "callboard_client_snapshot_age_seconds", help)
+            .by_service(|view| view.age.as_secs_f64());
 
         let help = "Raw connections and tunnels opened.";
-        self.family(page, "callboard_sidecar_tunnels_total", help)?
-            .by_service(|view| sum(view, |set| &set.tunnels))?;
+        self.family(page, "callboard_sidecar_tunnels_total", help)
+            .by_service(|view| sum(view, |set| &set.tunnels));
 
         let help = "Bytes of raw connections and tunnels; out: to instances.";
-        self.family(page, "callboard_sidecar_tunnel_bytes_total", help)?
+        self.family(page, "callboard_sidecar_tunnel_bytes_total", help)
             .by_service_and("direction", |view| {
                 [
                     ("out", sum(view, |set| &set.bytes_out)),
                     ("in", sum(view, |set| &set.bytes_in)),
                 ]
-            })
+            });
     }
 
-    /// Encodes the metrics that have a sample for each instance.
-    fn instances(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    /// Writes the metrics that have a sample for each instance.
+    fn instances(&self, page: &mut Page) {
         let help = "Requests sent to an instance.";
-        self.family(page, "callboard_client_instance_requests_total", help)?
-            .by_instance(|instance| instance.requests)?;
+        self.family(page, "callboard_client_instance_requests_total", help)
+            .by_instance(|instance| instance.requests);
 
         let help = "Failures of an instance.";
-        self.family(page, "callboard_client_instance_failures_total", help)?
-            .by_instance(|instance| instance.failures)?;
+        self.family(page, "callboard_client_instance_failures_total", help)
+            .by_instance(|instance| instance.failures);
 
         let help = "Requests that an instance left unanswered.";
-        self.family(page, "callboard_client_instance_unanswered_total", help)?
-            .by_instance(|instance| instance.unanswered)?;
+        self.family(page, "callboard_client_instance_unanswered_total", help)
+            .by_instance(|instance| instance.unanswered);
 
         let help = "Requests in flight to an instance.";
-        self.family(page, "callboard_client_instance_in_flight", help)?
-            .by_instance(|instance| instance.in_flight)?;
+        self.family(page, "callboard_client_instance_in_flight", help)
+            .by_instance(|instance| instance.in_flight);
 
         let help =
             "Moving average of an instance's latency; 0 where the policy does not measure it.";
-        self.family(page, "callboard_client_instance_latency_seconds", help)?
-            .by_instance(|instance| instance.latency_ms / 1e3)?;
+        self.family(page, "callboard_client_instance_latency_seconds", help)
+            .by_instance(|instance| instance.latency_ms / 1e3);
 
         let help = "1 while an instance is not called after failures.";
-        self.family(page, "callboard_client_instance_ejected", help)?
-            .by_instance(|instance| u64::from(instance.ejected))
+        self.family(page, "callboard_client_instance_ejected", help)
+            .by_instance(|instance| u64::from(instance.ejected));
     }
 
     /// Adds up one counter for the connections of all workers.
@@ -263,72 +232,46 @@ impl Scrape {
             .sum()
     }
 
-    /// Begins a counter if the name ends with `_total`, and a gauge otherwise.
-    fn family<'a>(
-        &'a self,
-        page: &'a mut DescriptorEncoder<'_>,
-        name: &'a str,
-        help: &str,
-    ) -> Result<Family<'a>, fmt::Error> {
-        let kind = if name.ends_with("_total") {
-            MetricType::Counter
-        } else {
-            MetricType::Gauge
-        };
-        Ok(Family {
-            encoder: page.encode_descriptor(name, help, None, kind)?,
+    /// Begins a metric that has samples for each upstream.
+    fn family<'a>(&'a self, page: &'a mut Page, name: &'a str, help: &str) -> Family<'a> {
+        Family {
+            metric: page.metric(name, help),
             upstreams: &self.upstreams,
-        })
+        }
     }
 }
 
-/// The samples of a counter or gauge. Both use `encode_gauge`, which appends no suffix: in this
-/// format a sample has the name of its family.
+/// The samples of a counter or a gauge, by upstream.
 struct Family<'a> {
-    encoder: MetricEncoder<'a>,
+    metric: Metric<'a>,
     upstreams: &'a [UpstreamView],
 }
 
 impl<'a> Family<'a> {
-    fn single(mut self, value: u64) -> fmt::Result {
-        self.encoder.encode_gauge(&value)
-    }
-
-    fn sample(&mut self, labels: &[(&str, &str)], value: impl EncodeGaugeValue) -> fmt::Result {
-        self.encoder.encode_family(&labels)?.encode_gauge(&value)
-    }
-
-    fn by_service<V: EncodeGaugeValue>(
-        mut self,
-        value: impl Fn(&UpstreamView) -> V,
-    ) -> fmt::Result {
+    fn by_service<V: Display>(mut self, value: impl Fn(&UpstreamView) -> V) {
         for view in self.upstreams {
-            self.sample(&[("service", &view.service)], value(view))?;
+            self.metric
+                .sample(&[("service", &view.service)], value(view));
         }
-        Ok(())
     }
 
     /// `samples` returns each value of `label` with its sample.
-    fn by_service_and<V, I>(
-        mut self,
-        label: &str,
-        samples: impl Fn(&'a UpstreamView) -> I,
-    ) -> fmt::Result
+    fn by_service_and<V, I>(mut self, label: &str, samples: impl Fn(&'a UpstreamView) -> I)
     where
-        V: EncodeGaugeValue,
+        V: Display,
         I: IntoIterator<Item = (&'a str, V)>,
     {
         for view in self.upstreams {
             for (text, value) in samples(view) {
-                self.sample(&[("service", &view.service), (label, text)], value)?;
+                self.metric
+                    .sample(&[("service", &view.service), (label, text)], value);
             }
         }
-        Ok(())
     }
 
     /// An id alone does not tell instances apart, and Prometheus keeps one of equal series. So
     /// `node` is added, and `target` where rules lead to several services or datacenters.
-    fn by_instance<V: EncodeGaugeValue>(mut self, value: fn(&InstanceView) -> V) -> fmt::Result {
+    fn by_instance<V: Display>(mut self, value: fn(&InstanceView) -> V) {
         for view in self.upstreams {
             let mut pairs = view.instances.windows(2);
             let has_several_targets = pairs.any(|pair| pair[0].service != pair[1].service);
@@ -347,14 +290,13 @@ impl<'a> Family<'a> {
                 if !instance.node.is_empty() {
                     labels.push(("called_node", &instance.node));
                 }
-                self.sample(&labels, value(instance))?;
+                self.metric.sample(&labels, value(instance));
             }
         }
-        Ok(())
     }
 
-    fn of_calls(self, count: fn(&CallCounts) -> u64) -> fmt::Result {
-        self.by_service(|view| view.calls.iter().map(count).sum::<u64>())
+    fn of_calls(self, count: fn(&CallCounts) -> u64) {
+        self.by_service(|view| view.calls.iter().map(count).sum::<u64>());
     }
 }
 
@@ -399,8 +341,7 @@ mod tests {
             log_dropped: 0,
             ready: true,
         }
-        .into_text()
-        .unwrap();
+        .into_text();
         for line in [
             r#"callboard_client_requests_total{service="a\"b",class="2xx"} 2"#,
             r#"callboard_client_requests_total{service="a\"b",class="error"} 1"#,

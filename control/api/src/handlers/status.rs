@@ -7,6 +7,7 @@ use callboard_cluster::tls::first_to_expire;
 use callboard_node::problems;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
+use callboard_proto::prometheus;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 
@@ -168,19 +169,19 @@ async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
 
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);
-    let mut series = problems::series(found.as_deref(), expiry);
+    let mut page = prometheus::Page::default();
+    problems::write_metrics(&mut page, found.as_deref(), expiry);
     if call.api.cluster.is_leader() {
-        callboard_node::telemetry::add_releases(&mut series, &call.api.cluster.registry());
+        callboard_node::telemetry::add_releases(&mut page, &call.api.cluster.registry());
     }
 
-    let body = call
-        .api
-        .telemetry
-        .render(&call.api.cluster, &datacenters, &series);
-    let mut response = reply::text(http::StatusCode::OK, body);
+    let telemetry = &call.api.telemetry;
+    telemetry.write(&mut page, &call.api.cluster, &datacenters);
+
+    let mut response = reply::text(http::StatusCode::OK, page.into_text());
     response.headers_mut().insert(
         CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
+        HeaderValue::from_static(prometheus::CONTENT_TYPE),
     );
     Ok(response)
 }

@@ -1,9 +1,11 @@
 //! Progress, lag and problems of the bridge: on its terminal, for `bridge status`, and as metrics.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Instant;
 
 use callboard_proto::bridge::Side;
+use callboard_proto::prometheus::{Metric, Page};
 
 use crate::document::Refused;
 use crate::error::Error;
@@ -40,16 +42,6 @@ impl Round {
             self.add(Finding::Refused, format!("{row} in {side}: {reason}"));
         }
     }
-}
-
-/// The text of one metric, from the label and the value of each sample.
-fn family(name: &str, kind: &str, samples: [(&str, String); 2]) -> String {
-    let samples =
-        samples.map(|(label, value)| format!("callboard_bridge_{name}{{{label}}} {value}\n"));
-    format!(
-        "# TYPE callboard_bridge_{name} {kind}\n{}",
-        samples.concat()
-    )
 }
 
 fn line((finding, text): &(Finding, String)) -> String {
@@ -209,37 +201,46 @@ impl Report {
     /// The metrics, in the text format of Prometheus.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let by_side = |value: &dyn Fn(Side) -> usize| {
-            [
-                ("side=\"consul\"", Side::Consul),
-                ("side=\"callboard\"", Side::Callboard),
-            ]
-            .map(|(label, side)| (label, value(side).to_string()))
-        };
-        let leading = by_side(&|side| usize::from(self.leader == Some(side)));
-        let hosts = by_side(&|side| self.parts[Part::Catalog as usize].round.counts[side]);
+        let mut page = Page::default();
+        let hosts = self.parts[Part::Catalog as usize].round.counts;
 
-        // Access control, rules and keys are shown together, as data.
-        let by_part = |value: &dyn Fn(&[Part]) -> String| {
-            [
-                ("part=\"catalog\"", value(CATALOG)),
-                ("part=\"data\"", value(DATA)),
-            ]
-        };
-        let lag = by_part(&|parts| self.lag(parts).to_string());
-        let conflicts = by_part(&|parts| self.count(parts, Finding::Conflict).to_string());
-        let refused = by_part(&|parts| self.count(parts, Finding::Refused).to_string());
-        let written = |parts: &[Part]| self.rounds(parts).map(|round| round.written).sum::<usize>();
-        let writes = by_part(&|parts| written(parts).to_string());
+        let help = "1 for the leading side.";
+        by_side(page.metric("callboard_bridge_leading", help), |side| {
+            usize::from(self.leader == Some(side))
+        });
+        let help = "Hosts that belong to each side.";
+        by_side(page.metric("callboard_bridge_hosts", help), |side| {
+            hosts[side]
+        });
 
-        [
-            family("leading", "gauge", leading),
-            family("hosts", "gauge", hosts),
-            family("lag_seconds", "gauge", lag),
-            family("conflicts", "gauge", conflicts),
-            family("refused", "gauge", refused),
-            family("writes_total", "counter", writes),
-        ]
-        .concat()
+        let help = "Time for which a comparison has been under way or failing.";
+        by_part(page.metric("callboard_bridge_lag_seconds", help), |parts| {
+            self.lag(parts)
+        });
+        let help = "Conflicts between the two sides.";
+        by_part(page.metric("callboard_bridge_conflicts", help), |parts| {
+            self.count(parts, Finding::Conflict)
+        });
+        let help = "Rows that a side refuses.";
+        by_part(page.metric("callboard_bridge_refused", help), |parts| {
+            self.count(parts, Finding::Refused)
+        });
+        let help = "Rows written or deleted.";
+        by_part(
+            page.metric("callboard_bridge_writes_total", help),
+            |parts| self.rounds(parts).map(|round| round.written).sum::<usize>(),
+        );
+        page.into_text()
     }
+}
+
+fn by_side(mut metric: Metric<'_>, value: impl Fn(Side) -> usize) {
+    metric.sample(&[("side", "consul")], value(Side::Consul));
+    metric.sample(&[("side", "callboard")], value(Side::Callboard));
+}
+
+/// Access control, rules and keys are shown together, as data.
+fn by_part<V: Display>(mut metric: Metric<'_>, value: impl Fn(&[Part]) -> V) {
+    metric.sample(&[("part", "catalog")], value(CATALOG));
+    metric.sample(&[("part", "data")], value(DATA));
 }

@@ -37,7 +37,7 @@ pub use facts::{Facts, gather};
 pub use instance_state::InstanceState;
 pub use judge::judge;
 pub use member::Member;
-pub use metrics::series;
+pub use metrics::write_metrics;
 pub use problem::{Area, Kind, Problem, Severity};
 pub use read_quorum::read_quorum;
 pub use read_result::{ReadResult, Source};

@@ -4,11 +4,11 @@
 //! Consul, and the time since the start in Prometheus text; quantiles always cover the last ten
 //! seconds.
 
-use std::fmt::Write as _;
 use std::time::SystemTime;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::timings::{QUANTILES, Reading, SLICE_SECONDS, Sample, Timings};
+use callboard_proto::prometheus::{Metric, Page};
 use serde_json::{Value, json};
 
 use super::metrics::Telemetry;
@@ -44,33 +44,12 @@ impl Series {
     }
 
     /// The lines of a summary.
-    fn prometheus(&self, name: &str, text: &mut String) {
-        let path = self.path.map(|path| format!("path=\"{}\"", label(path)));
-        let labels = |quantile: Option<f64>| {
-            let quantile = quantile.map(|quantile| format!("quantile=\"{quantile}\""));
-            let all: Vec<String> = path.iter().cloned().chain(quantile).collect();
-            if all.is_empty() {
-                String::new()
-            } else {
-                format!("{{{}}}", all.join(","))
-            }
-        };
-        // Writing to a String cannot fail.
-        for (share, value) in QUANTILES.into_iter().zip(self.reading.quantiles) {
-            let _ = writeln!(text, "{name}{} {value}", labels(Some(share)));
-        }
-        let _ = writeln!(
-            text,
-            "{name}_sum{} {}",
-            labels(None),
-            self.reading.total.sum
-        );
-        let _ = writeln!(
-            text,
-            "{name}_count{} {}",
-            labels(None),
-            self.reading.total.count
-        );
+    fn prometheus(&self, summary: &mut Metric<'_>) {
+        let path = self.path.map(label);
+        let labels: Vec<_> = path.iter().map(|path| ("path", path.as_str())).collect();
+        let quantiles = QUANTILES.into_iter().zip(self.reading.quantiles);
+        let total = self.reading.total;
+        summary.quantiles(&labels, quantiles, total.sum, total.count);
     }
 
     fn json(&self, naming: &Naming) -> Value {
@@ -126,7 +105,7 @@ impl Telemetry {
         let mut gauges = vec![
             ("catalog.index", registry.index().0 as f64),
             ("http.connections", self.connections.get() as f64),
-            ("http.waiters", self.state.waiters.get() as f64),
+            ("http.waiters", self.waiters.get() as f64),
             ("members.clients", (members.iter().count() - servers) as f64),
             ("members.servers", servers as f64),
             ("raft.appliedIndex", status.applied as f64),
@@ -240,36 +219,30 @@ impl Telemetry {
             return None;
         }
         let plain = |name: &str| format!("{}_{name}", self.naming.prefix).replace(['.', '-'], "_");
-        let mut text = String::with_capacity(8 * 1024);
+        let mut page = Page::default();
 
-        // Writing to a String cannot fail.
+        // As with Consul, the help of a metric is its name.
         for (name, value) in self.gauges(cluster) {
             let name = plain(name);
-            let _ = writeln!(
-                text,
-                "# HELP {name} {name}\n# TYPE {name} gauge\n{name} {value}"
-            );
+            page.gauge(&name, &name).single(value);
         }
 
         // The samples of all routes have one name, and share one header.
         let (samples, counters) = self.series(cluster);
         for group in samples.chunk_by(|one, other| one.name == other.name) {
             let name = plain(group[0].name);
-            let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} summary");
+            let mut summary = page.summary(&name, &name);
             for series in group {
-                series.prometheus(&name, &mut text);
+                series.prometheus(&mut summary);
             }
         }
 
         for series in counters {
             let name = plain(series.name);
-            let _ = writeln!(
-                text,
-                "# HELP {name} {name}\n# TYPE {name} counter\n{name} {}",
-                series.reading.total.count
-            );
+            page.counter(&name, &name)
+                .single(series.reading.total.count);
         }
-        Some(text)
+        Some(page.into_text())
     }
 }
 

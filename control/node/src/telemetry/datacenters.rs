@@ -1,11 +1,7 @@
 //! The metrics of other datacenters. They are made for each request, so that those of a removed
 //! datacenter end.
 
-use std::sync::atomic::AtomicU64;
-
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry as Series;
+use callboard_proto::prometheus::Page;
 
 use crate::datacenters::report::{DatacenterReport, LinkState};
 
@@ -46,8 +42,7 @@ const GAUGES: [(&str, &str, Reading); 6] = [
     ),
 ];
 
-pub(super) fn series(datacenters: &[DatacenterReport]) -> Series {
-    let mut series = Series::with_prefix("callboard_datacenter");
+pub(super) fn write(page: &mut Page, datacenters: &[DatacenterReport]) {
     for (name, help, read) in GAUGES {
         let values: Vec<_> = datacenters
             .iter()
@@ -56,13 +51,11 @@ pub(super) fn series(datacenters: &[DatacenterReport]) -> Series {
         if values.is_empty() {
             continue;
         }
-        let family = Family::<[(&str, String); 1], Gauge<f64, AtomicU64>>::default();
+
+        let name = format!("callboard_datacenter_{name}");
+        let mut gauge = page.gauge(&name, &format!("{help}."));
         for (datacenter, value) in values {
-            family
-                .get_or_create(&[("remote", datacenter.clone())])
-                .set(value);
+            gauge.sample(&[("remote", datacenter)], value);
         }
-        series.register(name, help, family);
     }
-    series
 }

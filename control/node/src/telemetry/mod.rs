@@ -7,6 +7,7 @@ mod follow;
 pub mod log_stream;
 mod metrics;
 mod naming;
+mod node_state;
 pub mod operations;
 mod push;
 mod rejections;
@@ -15,7 +16,7 @@ mod server_metrics;
 mod statsd;
 mod xds;
 
-pub use crate::gauge_guard::GaugeGuard;
+pub use crate::gauge::{Gauge, GaugeGuard};
 pub use follow::follow;
 pub use metrics::Telemetry;
 pub use naming::Naming;

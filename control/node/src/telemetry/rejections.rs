@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use prometheus_client::metrics::gauge::Gauge;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::gauge::Gauge;
 
 /// The maximum number of rejections that a node lists. One wrong rule can affect every client.
 const LISTED_MAX: usize = 100;

@@ -3,26 +3,18 @@
 use callboard_proto::api::release::ReleaseState::{
     Aborted, Held, Paused, Prepared, Promoted, Running,
 };
+use callboard_proto::prometheus::Page;
 use callboard_registry::Registry;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry as Series;
 
 /// Adds the number of releases in effect, with a series for each state.
-pub fn add_releases(series: &mut Series, registry: &Registry) {
-    let counts = Family::<[(&str, String); 1], Gauge>::default();
+pub fn add_releases(page: &mut Page, registry: &Registry) {
+    let help = "Releases that steer calls; on the leader.";
+    let mut counts = page.gauge("callboard_releases", help);
     for state in [Prepared, Running, Paused, Held, Promoted, Aborted] {
         let count = registry
             .releases()
             .filter(|release| release.in_effect && release.state == state)
             .count();
-        counts
-            .get_or_create(&[("state", state.to_string())])
-            .set(count as i64);
+        counts.sample(&[("state", &state.to_string())], count);
     }
-    series.register(
-        "releases",
-        "Releases that steer calls; on the leader",
-        counts,
-    );
 }

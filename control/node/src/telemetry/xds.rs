@@ -1,19 +1,20 @@
 //! The metrics of the xDS streams.
 
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry as Series;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use callboard_proto::prometheus::Page;
 
 use super::rejections::Rejections;
+use crate::gauge::Gauge;
 
 /// The streams of gRPC clients and of Envoy.
 #[derive(Default)]
 pub struct XdsMetrics {
     pub streams: Gauge,
     /// Responses sent.
-    pub responses: Counter,
+    responses: AtomicU64,
     /// Responses that a client refused.
-    pub refused: Counter,
+    refused: AtomicU64,
     /// The resources that connected clients currently reject.
     pub rejections: Rejections,
     /// Config rules that connected xDS clients ignore.
@@ -21,27 +22,35 @@ pub struct XdsMetrics {
 }
 
 impl XdsMetrics {
-    pub(super) fn register(&self, series: &mut Series) {
-        series.register("xds_streams", "Open xDS streams", self.streams.clone());
-        series.register(
-            "xds_responses",
-            "xDS responses sent",
-            self.responses.clone(),
-        );
-        series.register(
-            "xds_refused",
-            "xDS responses that a client refused",
-            self.refused.clone(),
-        );
-        series.register(
-            "xds_rejections",
-            "xDS resources that connected clients currently reject",
-            self.rejections.count.clone(),
-        );
-        series.register(
-            "xds_ignored_rules",
-            "Rules of config entries that connected xDS clients ignore",
-            self.ignored_rules.clone(),
-        );
+    /// Counts a response that was sent.
+    pub fn count_response(&self) {
+        self.responses.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a response that a client has refused.
+    pub fn count_refusal(&self) {
+        self.refused.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn write(&self, page: &mut Page) {
+        let help = "Open xDS streams.";
+        page.gauge("callboard_xds_streams", help)
+            .single(self.streams.get());
+
+        let help = "xDS responses sent.";
+        page.counter("callboard_xds_responses_total", help)
+            .single(self.responses.load(Relaxed));
+
+        let help = "xDS responses that a client refused.";
+        page.counter("callboard_xds_refused_total", help)
+            .single(self.refused.load(Relaxed));
+
+        let help = "xDS resources that connected clients currently reject.";
+        page.gauge("callboard_xds_rejections", help)
+            .single(self.rejections.count.get());
+
+        let help = "Rules of config entries that connected xDS clients ignore.";
+        page.gauge("callboard_xds_ignored_rules", help)
+            .single(self.ignored_rules.get());
     }
 }

@@ -8,6 +8,7 @@ use callboard_cluster::identity::VERSION;
 use callboard_node::host;
 use callboard_node::telemetry::log_stream::{Received, SUBSCRIBERS_MAX};
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::prometheus;
 use callboard_proto::text::clip;
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, StatusCode};
@@ -162,7 +163,7 @@ fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     let mut response = reply::text(StatusCode::OK, text);
     response.headers_mut().insert(
         CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
+        HeaderValue::from_static(prometheus::CONTENT_TYPE),
     );
     Ok(response)
 }

@@ -15,11 +15,10 @@ use callboard_registry::{Registry, Topic};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
-use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
 use super::update::{HEARTBEAT, Head, PATH, PROOF, Update};
-use crate::gauge_guard::GaugeGuard;
+use crate::gauge::{Gauge, GaugeGuard};
 
 /// How long changes are collected for one update.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
