@@ -4,17 +4,19 @@
 //!
 //! This crate reads the settings ([`config`]), starts and stops every part ([`server`]), and
 //! completes the command line ([`cli`]). The parts are crates of their own, which do not see the
-//! settings, and are re-exported here:
+//! settings:
 //!
 //! | Crate | Contains | Uses |
 //! | --- | --- | --- |
-//! | `callboard-cli` | the commands that are clients of a node | node, migrate, release |
 //! | `callboard-api` ([`http`]) | Consul's HTTP API, change streams, the console | node, migrate, release |
 //! | `callboard-xds` ([`xds`]) | the xDS server | node |
-//! | `callboard-node` | health checks, local state, sessions, the CA, DNS, events, telemetry | cluster |
+//! | `callboard-node` | health checks, local state, sessions, the CA, DNS, events, telemetry | cluster, diagnosis |
 //! | `callboard-migrate` | import, export and the bridge to Consul | node |
 //! | `callboard-release` | guarded releases of services | node |
-//! | `callboard-cluster` ([`cluster`]) | membership, RPC, access control, TLS, waiting for changes | registry, consensus |
+//! | `callboard-cli` | the commands that are clients of a node | diagnosis, registry |
+//! | `callboard-diagnosis` | the judges of problems and of calls | common |
+//! | `callboard-common` | what a node and the command line share | |
+//! | `callboard-cluster` ([`cluster`]) | membership, RPC, access control, TLS, waiting for changes | registry, consensus, common |
 //! | `callboard-registry` ([`registry`]) | the deterministic state machine, snapshots, prepared queries | |
 //!
 //! # The life of a node
@@ -42,7 +44,8 @@ pub use callboard_api::console;
 #[doc(inline)]
 pub use callboard_cluster::acl;
 pub use callboard_cluster::{identity, tls, watch};
-pub use callboard_node::catalog::{explain, gateway};
+pub use callboard_diagnosis::explain;
+pub use callboard_node::catalog::gateway;
 pub use callboard_node::host::info as host_info;
 pub use callboard_node::{
     change_log, connect, definitions::config_services, dns, event, exec, health::check,

@@ -22,6 +22,6 @@ fn main() -> ExitCode {
         return failed;
     }
 
-    callboard_cluster::commit::set(COMMIT);
+    callboard_common::commit::set(COMMIT);
     callboard_control::cli::run(std::env::args_os())
 }

@@ -9,18 +9,20 @@ use serde_json::Value;
 
 /// The packages of the workspace in layers. A package depends only on those of earlier layers,
 /// except for its own tests.
-const LAYERS: [&[&str]; 7] = [
+const LAYERS: [&[&str]; 8] = [
     &["callboard-proto"],
     &["callboard", "callboard-consensus", "callboard-registry"],
-    &["callboard-cluster"],
-    &["callboard-node"],
+    &["callboard-common"],
+    &["callboard-cluster", "callboard-diagnosis"],
+    // So the command line can depend neither on the node nor on anything above it.
+    &["callboard-cli", "callboard-node"],
     &["callboard-migrate", "callboard-release"],
-    &["callboard-api", "callboard-cli", "callboard-xds"],
+    &["callboard-api", "callboard-xds"],
     &["callboard-control"],
 ];
 
 /// `(package, dependencies that it must not have)`.
-const FORBIDDEN: [(&str, &[&str]); 4] = [
+const FORBIDDEN: [(&str, &[&str]); 7] = [
     (
         "callboard-proto",
         &["tokio", "hyper", "hickory-proto", "hickory-resolver"],
@@ -29,12 +31,26 @@ const FORBIDDEN: [(&str, &[&str]); 4] = [
         "callboard-registry",
         &["tokio", "hyper", "fastrand", "uuid"],
     ),
+    (
+        "callboard-common",
+        &["callboard-consensus", "callboard-registry"],
+    ),
+    (
+        "callboard-diagnosis",
+        &["callboard-consensus", "callboard-registry"],
+    ),
+    (
+        "callboard-cli",
+        &["callboard-cluster", "callboard-consensus"],
+    ),
     ("callboard-api", &["callboard-consensus"]),
     (
         "callboard-sidecar",
         &[
             "callboard-consensus",
             "callboard-registry",
+            "callboard-common",
+            "callboard-diagnosis",
             "callboard-cluster",
             "callboard-node",
             "callboard-control",

@@ -4,7 +4,7 @@
 use callboard_tests::sources::{files, sources};
 
 /// The directories of the packages that make up the product.
-pub(crate) const PACKAGES: [&str; 13] = [
+pub(crate) const PACKAGES: [&str; 15] = [
     "proto",
     "sdk",
     "sidecar",
@@ -12,7 +12,9 @@ pub(crate) const PACKAGES: [&str; 13] = [
     "control/api",
     "control/cli",
     "control/cluster",
+    "control/common",
     "control/consensus",
+    "control/diagnosis",
     "control/node",
     "control/registry",
     "control/migrate",

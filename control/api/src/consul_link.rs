@@ -63,7 +63,7 @@ impl ConsulLink {
     /// The same address can lead to another cluster from a server than from the bridge.
     async fn connect(&self) -> Result<Client, Failure> {
         let connection = self.state.consul.as_ref().ok_or_else(other_cluster)?;
-        let client = callboard_node::api_shared::bridge::client(connection)
+        let client = callboard_common::consul_client::client(connection)
             .map_err(|error| unreachable(&error))?;
         let response = client
             .raw()

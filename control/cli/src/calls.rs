@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use callboard_node::traffic::{SampledCall, SampledCalls};
+use callboard_diagnosis::traffic::{SampledCall, SampledCalls};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Args;
 use http::{Method, StatusCode};

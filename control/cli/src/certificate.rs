@@ -2,7 +2,7 @@
 
 use callboard::config::ClientBuilder;
 use callboard::http::Address;
-pub(crate) use callboard_cluster::tls::{Certificate, Validity};
+pub(crate) use callboard_common::tls::{Certificate, Validity};
 
 /// Reads the certificate that a server presents, without trusting it.
 ///

@@ -10,7 +10,7 @@ use callboard_proto::api::health::HealthCheck;
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::report_source::{ReadResult, Source as _};
-pub(crate) use callboard_node::catalog::explain::first_line;
+pub(crate) use callboard_diagnosis::explain::first_line;
 
 /// Fills in missing outputs of checks that the contacted agent runs.
 ///

@@ -23,7 +23,7 @@ use serde_json::Value;
 use crate::error::{Failure, Kind};
 use crate::input::file_text;
 use crate::output::print_note;
-pub(crate) use callboard_node::api_shared::target::Target;
+pub(crate) use callboard_common::target::Target;
 
 /// The timeout of requests that do not wait for anything.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,7 +52,7 @@ const HEADING: &str = "Connection";
 
 /// The flags for the connection to an agent.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct ClientFlags {
+pub struct ClientFlags {
     /// Address of the agent: HOST:PORT, http://…, https://… or unix:///PATH [env: CONSUL_HTTP_ADDR]
     /// [default: 127.0.0.1:8500]
     #[arg(long, value_name = "ADDRESS", help_heading = HEADING)]
@@ -183,7 +183,7 @@ impl ClientFlags {
     }
 
     /// Creates the client. It does not connect yet.
-    pub(crate) fn api(&self) -> Result<Api, Failure> {
+    pub fn api(&self) -> Result<Api, Failure> {
         for (flag, given) in [
             ("-namespace", &self.namespace),
             ("-partition", &self.partition),
@@ -201,10 +201,10 @@ impl ClientFlags {
 
 /// The flags for the connection to another cluster. The environment does not apply to it.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct SourceFlags {
+pub struct SourceFlags {
     /// Agents to copy from, separated by commas: HOST:PORT, http://…, https://… or unix:///PATH
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) from: Option<String>,
+    pub from: Option<String>,
     /// ACL token for that agent
     #[arg(long, value_name = "TOKEN")]
     from_token: Option<Secret>,
@@ -227,7 +227,7 @@ pub(crate) struct SourceFlags {
 
 impl SourceFlags {
     /// The TLS settings in a form that other hosts can use.
-    pub(crate) fn connection(&self) -> Result<Connection, Failure> {
+    pub fn connection(&self) -> Result<Connection, Failure> {
         let read = |path: &Option<PathBuf>| {
             path.as_ref()
                 .map(|path| file_text(&path.to_string_lossy()))
@@ -243,7 +243,7 @@ impl SourceFlags {
     }
 
     /// Creates the client for a command. It does not connect yet.
-    pub(crate) fn api(self, command: &str) -> Result<Api, Failure> {
+    pub fn api(self, command: &str) -> Result<Api, Failure> {
         let from = self.from.filter(|from| !from.is_empty());
         let flags = ClientFlags {
             http_addr: Some(
@@ -281,7 +281,7 @@ fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
 
 /// An agent's API.
 #[derive(Debug, Clone)]
-pub(crate) struct Api {
+pub struct Api {
     /// The SDK client, for locks and sessions.
     pub(crate) client: Client,
     datacenter: Option<String>,
@@ -310,13 +310,14 @@ impl Api {
         self.client.servers().iter().any(Address::is_https)
     }
 
-    /// The same cluster, for copying.
-    pub(crate) fn remote(&self) -> callboard_migrate::Remote {
-        callboard_migrate::Remote::new(self.client.clone(), self.datacenter.clone(), self.stale)
+    /// The client, the datacenter, and whether reads may be stale.
+    #[must_use]
+    pub fn into_parts(self) -> (Client, Option<String>, bool) {
+        (self.client, self.datacenter, self.stale)
     }
 
     /// The same API, with reads that the leader answers.
-    pub(crate) fn current(self) -> Self {
+    pub fn current(self) -> Self {
         Self {
             stale: false,
             ..self

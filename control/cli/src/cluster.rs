@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_node::login::kubernetes::Departure;
+use callboard_common::kubernetes::Departure;
 use clap::Args;
 use http::Method;
 

@@ -6,10 +6,9 @@ use crate::error::{CommandResult, ExitCodes, Failure, Kind};
 use crate::help::{man, with_examples, with_groups};
 use crate::inventory::{checks, events, nodes};
 use crate::{
-    acl, bridge, calls, catalog, cluster, completion, config_entry, confirm, connect, data_dir,
-    debug, doctor, event, exec, grpc, info, init, intention, keygen, keyring, kv, lock, login,
-    maint, members, migrate, monitor, operator, release, resolve, rtt, services, session, snapshot,
-    status, tls, top, version, watch,
+    acl, calls, catalog, cluster, completion, config_entry, confirm, connect, debug, doctor, event,
+    exec, grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, monitor,
+    operator, release, resolve, rtt, services, session, snapshot, status, tls, top, version, watch,
 };
 
 /// Service discovery and client-side load balancing: control node and command line
@@ -35,9 +34,6 @@ struct Cli {
 enum Command {
     /// Manage access control: tokens, policies, roles, auth methods
     Acl(acl::Acl),
-    /// Keep Consul and Callboard in step while hosts move
-    #[command(subcommand)]
-    Bridge(bridge::Bridge),
     Calls(calls::Calls),
     /// List datacenters, nodes and services
     Catalog(catalog::Catalog),
@@ -50,8 +46,6 @@ enum Command {
     Config(config_entry::Config),
     /// Manage the service mesh: the CA, and Envoy
     Connect(connect::Connect),
-    /// Work on the data directory of a stopped node
-    DataDir(data_dir::DataDir),
     /// Collect diagnostic data of an agent in an archive
     Debug(debug::Debug),
     // No doc comment: it would replace the longer help on the command's arguments.
@@ -63,14 +57,10 @@ enum Command {
     Events(events::Events),
     /// Run a command on other nodes
     Exec(Box<exec::Exec>),
-    /// Export services, keys, policies and tokens as JSON
-    Export(migrate::Export),
     /// Remove a failed node from the cluster
     ForceLeave(cluster::ForceLeave),
     /// Configure gRPC applications
     Grpc(grpc::Grpc),
-    /// Import services, keys, policies and tokens from Consul or from an export
-    Import(Box<migrate::Import>),
     /// Show statistics of an agent
     Info(info::Info),
     Init(Box<init::Init>),
@@ -163,14 +153,9 @@ pub(crate) fn run(
         confirm::ask_on_terminal(matches)?;
     }
 
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| Failure::caused_by(Kind::Failed, "starting", &error))?;
-    runtime.block_on(async {
+    block_on(async {
         match command {
             Command::Acl(acl) => acl::run(acl).await,
-            Command::Bridge(bridge) => bridge::run(bridge).await,
             Command::Calls(calls) => calls::run(calls).await,
             Command::Catalog(catalog) => catalog::run(catalog).await,
             Command::Checks(checks) => checks::run(checks).await,
@@ -179,16 +164,13 @@ pub(crate) fn run(
             }
             Command::Config(config) => config_entry::run(config).await,
             Command::Connect(connect) => connect::run(connect).await,
-            Command::DataDir(arguments) => data_dir::run(&arguments),
             Command::Debug(debug) => debug::run(debug).await,
             Command::Doctor(doctor) => doctor::run(*doctor).await,
             Command::Event(fire) => event::run(fire).await,
             Command::Events(events) => events::run(events).await,
             Command::Exec(exec) => exec::run(*exec).await,
-            Command::Export(export) => migrate::export(export).await,
             Command::ForceLeave(leave) => cluster::force_leave(leave).await,
             Command::Grpc(grpc) => grpc::run(grpc).await,
-            Command::Import(import) => migrate::import(*import).await,
             Command::Info(info) => info::run(info).await,
             Command::Init(init) => init::run(*init).await,
             Command::Intention(intention) => intention::run(intention).await,
@@ -220,4 +202,13 @@ pub(crate) fn run(
             Command::Watch(watch) => watch::run(*watch).await,
         }
     })
+}
+
+/// Runs a command to its end, on this thread.
+pub fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| Failure::caused_by(Kind::Failed, "starting", &error))?;
+    runtime.block_on(command)
 }

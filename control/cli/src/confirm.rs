@@ -58,7 +58,8 @@ const ANSWER_MAX: u64 = 256;
 
 // The flag that skips the prompt. A doc comment would replace the help of the commands that get it.
 #[derive(Debug, Args)]
-pub(crate) struct Consent {
+#[allow(missing_docs, reason = "see above")]
+pub struct Consent {
     /// Do not ask for confirmation
     #[arg(
         long,
@@ -81,7 +82,7 @@ impl Consent {
     }
 
     /// Succeeds if the user agrees, by the flag or on the terminal.
-    pub(crate) fn require(&self, question: &str) -> Result<(), Failure> {
+    pub fn require(&self, question: &str) -> Result<(), Failure> {
         match (self.yes, can_ask()) {
             (true, _) => Ok(()),
             (false, true) => ask(question),

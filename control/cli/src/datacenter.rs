@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use callboard_node::datacenters::replication::Promotion;
-use callboard_node::datacenters::report::{DatacenterReport, LinkState};
-use callboard_node::text::timestamp::age;
+use callboard_common::responses::datacenters::{DatacenterReport, LinkState, Promotion};
+use callboard_common::text::timestamp::age;
 use clap::{Args, Subcommand};
 use http::Method;
 

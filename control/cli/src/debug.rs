@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use callboard_cluster::private_files;
-use callboard_node::text::mask::{mask, mask_json};
+use callboard_common::private_files;
+use callboard_common::text::mask::{mask, mask_json};
 use callboard_proto::duration::GoDuration;
 use clap::{Args, ValueEnum};
 use http::Method;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use callboard_node::connect::envoy::{Entries, ProxySettings};
+use callboard_common::envoy::{Entries, ProxySettings};
 use callboard_proto::api::decode::Unknown;
 use callboard_proto::api::proxy::ProxyRequest;
 use clap::Args;

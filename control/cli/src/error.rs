@@ -4,15 +4,15 @@
 //! the exit code tells the kind of error. Messages that scripts may match have Consul's wording.
 
 use callboard::http::ApiResponse as Answer;
-use callboard_node::host::child_process::ProgramError;
-use callboard_node::text::mask::mask;
+use callboard_common::child_process::ProgramError;
+use callboard_common::text::mask::mask;
 use http::StatusCode;
 
 /// The result of a command: its exit code, or an error.
 pub type CommandResult = Result<u8, Failure>;
 
 /// The exit code of a report that found a problem.
-pub(crate) const PROBLEMS_FOUND: u8 = 8;
+pub const PROBLEMS_FOUND: u8 = 8;
 /// The exit code of a report that found no problem, but could not see everything.
 pub(crate) const PARTLY_SEEN: u8 = 9;
 
@@ -80,7 +80,7 @@ pub struct Failure {
 
 impl Failure {
     /// An error without a cause.
-    pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
+    pub fn new(kind: Kind, text: impl Into<String>) -> Self {
         Self {
             kind,
             text: text.into(),
@@ -106,7 +106,7 @@ impl Failure {
     }
 
     /// Adds a hint about what to try next.
-    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
@@ -203,24 +203,6 @@ impl From<callboard::Error> for Failure {
                  `callboard doctor` examines the connection",
             ),
             _ => failure,
-        }
-    }
-}
-
-impl From<callboard_migrate::Error> for Failure {
-    fn from(error: callboard_migrate::Error) -> Self {
-        use callboard_migrate::Error;
-        let text = error.to_string();
-        match error {
-            Error::Request(error) => error.into(),
-            Error::Settings(_) => Self::usage(text),
-            Error::Denied(_) => Self::new(Kind::Denied, text),
-            Error::Conflict(_) => Self::new(Kind::Conflict, text),
-            Error::NoBridge => Self::new(Kind::NotFound, text)
-                .hint("start `callboard bridge consul`, or read its output"),
-            Error::Ended(_) => Self::new(Kind::NotFound, text),
-            Error::Silent => Self::new(Kind::TimedOut, text),
-            Error::Failed(_) => Self::new(Kind::Failed, text),
         }
     }
 }

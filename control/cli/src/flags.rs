@@ -164,7 +164,7 @@ pub(crate) fn time(flag: &str, text: &str) -> Result<Duration, Failure> {
 }
 
 /// Starts listening for a signal.
-pub(crate) fn listen(kind: SignalKind) -> Result<Signal, Failure> {
+pub fn listen(kind: SignalKind) -> Result<Signal, Failure> {
     signal(kind)
         .map_err(|error| Failure::caused_by(Kind::Failed, "installing a signal handler", &error))
 }

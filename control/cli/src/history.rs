@@ -1,6 +1,6 @@
 //! What `history`, `diff`, `rollback` and `purge` do, for keys and for config entries.
 
-use callboard_node::api_shared::history::{RolledBack, VersionAction, VersionShown};
+use callboard_common::responses::history::{RolledBack, VersionAction, VersionShown};
 use clap::Args;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! Reads the input of a command: arguments, files and standard input. The size is bounded.
 
-use callboard_node::text::encoding::decode;
+use callboard_common::text::encoding::decode;
 use callboard_proto::hcl::{CONTAINERS_MAX, check_json_size};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
 }
 
 /// Reads a text file, or standard input for `-`.
-pub(crate) fn file_text(path: &str) -> Result<String, Failure> {
+pub fn file_text(path: &str) -> Result<String, Failure> {
     text(
         path,
         if path == "-" {
@@ -54,7 +54,7 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
 /// Refuses a JSON document that would take too much memory to parse: one with too many rows, or
 /// with too many values in one row. The rows are the elements that lie within `depth` lists and
 /// objects.
-pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
+pub fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
     let check = |row: &str| {
         // A short row cannot hold too many lists and objects, so it needs no scan.
         if row.len() > CONTAINERS_MAX {

@@ -3,8 +3,8 @@
 //! This crate is internal to the program `callboard`: its items can change in any version.
 //!
 //! This crate owns the command line, the output and the exit codes. It reaches a running node only
-//! through its HTTP API, and the other end may be Consul or another release. The binary adds `agent`
-//! and `validate`, which read the configuration of a node.
+//! through its HTTP API, and the other end may be Consul or another release. The binary adds the
+//! commands that need the insides of a node, such as `agent`, `import` and `data-dir`.
 //!
 //! # The way of a command
 //!
@@ -24,7 +24,6 @@
 
 mod absent;
 mod acl;
-mod bridge;
 mod calls;
 mod catalog;
 mod certificate;
@@ -37,7 +36,6 @@ mod config_entry;
 mod confirm;
 mod connect;
 mod connect_ca;
-mod data_dir;
 mod datacenter;
 mod debug;
 mod definition_file;
@@ -66,7 +64,6 @@ mod lock;
 mod login;
 mod maint;
 mod members;
-mod migrate;
 mod monitor;
 mod operator;
 mod output;
@@ -90,9 +87,14 @@ mod version;
 mod watch;
 mod yaml;
 
-pub use command::definition;
-pub use error::{CommandResult, ExitCodes, Failure, Kind};
+pub use client::{Api, ClientFlags, SourceFlags};
+pub use command::{block_on, definition};
+pub use confirm::Consent;
+pub use error::{CommandResult, ExitCodes, Failure, Kind, PROBLEMS_FOUND};
+pub use flags::listen;
 pub use go_flags::rewrite as rewrite_go_flags;
 pub use help::with_examples;
+pub use input::{check_rows, file_text};
 pub use invocation::Invocation;
 pub use output::{print_line, print_note};
+pub use progress::{Progress, Unit};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use callboard::Client;
 use callboard::lock::{Locked, Lost, Permit, SessionSettings};
-use callboard_node::host::child_process::{self, ChildProcess};
+use callboard_common::child_process::{self, ChildProcess};
 use callboard_proto::session::LOCK_DELAY_MAX;
 use clap::Args;
 use tokio::signal::unix::SignalKind;

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use callboard_proto::api::acl::Token;
 use clap::Args;
 use http::Method;

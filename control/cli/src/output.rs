@@ -7,8 +7,8 @@
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 
-use callboard_node::text::mask::mask;
-use callboard_node::text::printable;
+use callboard_common::text::mask::mask;
+use callboard_common::text::printable;
 use serde::Serialize;
 use serde_json::Value;
 

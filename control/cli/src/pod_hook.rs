@@ -4,9 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use callboard_cluster::Quorum;
-use callboard_node::login::kubernetes::{Departure, Kubernetes};
-use callboard_node::problems::read_quorum;
+use callboard_common::kubernetes::{Departure, Kubernetes};
+use callboard_common::responses::quorum::Quorum;
+use callboard_diagnosis::problems::read_quorum;
 
 use crate::client::Api;
 use crate::error::{Failure, Kind};
@@ -61,7 +61,7 @@ fn is_needed(quorum: Quorum, pod: &str, stopping_first: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use callboard_cluster::Voter;
+    use callboard_common::responses::quorum::Voter;
 
     use super::*;
 

@@ -9,7 +9,7 @@ use crate::output::print_note;
 
 /// The unit of progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unit {
+pub enum Unit {
     /// Bytes.
     Bytes,
     /// A number of items.
@@ -18,7 +18,7 @@ pub(crate) enum Unit {
 
 /// Shows progress on standard error.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     bar: ProgressBar,
     what: &'static str,
     total: Option<u64>,
@@ -29,7 +29,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Starts the display; the total may be unknown.
-    pub(crate) fn new(what: &'static str, total: Option<u64>, unit: Unit) -> Self {
+    pub fn new(what: &'static str, total: Option<u64>, unit: Unit) -> Self {
         let terminal = std::io::stderr().is_terminal();
         let target = if terminal {
             ProgressDrawTarget::stderr()
@@ -57,7 +57,7 @@ impl Progress {
     }
 
     /// Adds progress.
-    pub(crate) fn add(&mut self, count: u64) {
+    pub fn add(&mut self, count: u64) {
         self.done += count;
         self.bar.set_position(self.done);
         if let (Some(printed), Some(total @ 1..)) = (&mut self.printed, self.total) {
@@ -70,7 +70,7 @@ impl Progress {
     }
 
     /// Removes the bar.
-    pub(crate) fn end(self) {
+    pub fn end(self) {
         self.bar.finish_and_clear();
     }
 }

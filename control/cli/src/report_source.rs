@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-pub(crate) use callboard_node::problems::{ReadResult, Source};
+pub(crate) use callboard_diagnosis::problems::{ReadResult, Source};
 use http::{Method, Response};
 
 use crate::client::{Api, Target};

@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use callboard::http::ApiResponse;
-use callboard_cluster::private_files;
-use callboard_node::datacenters::replication::RestoreEffect;
+use callboard_common::private_files;
+use callboard_common::responses::datacenters::RestoreEffect;
 use callboard_proto::api::meta::INDEX;
 use callboard_registry::snapshot::{SnapshotMeta, verify};
 use callboard_registry::{PIECE_MAX, RESTORE_MAX};

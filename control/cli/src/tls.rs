@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use callboard_cluster::tls::issue::{
+use callboard_common::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
 };
 use clap::{Args, Subcommand};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use callboard_node::text::printable;
+use callboard_common::text::printable;
+
 use similar::TextDiff;
 
 use crate::error::Failure;

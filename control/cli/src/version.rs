@@ -1,7 +1,7 @@
 //! `version`: the version and commit of this binary, and the version of the Consul API it supports.
 
-use callboard_cluster::commit;
-use callboard_cluster::identity::VERSION;
+use callboard_common::commit;
+use callboard_common::consul::VERSION;
 use clap::Args;
 use serde_json::json;
 

@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_node::host::child_process;
-use callboard_node::watch_handler::{Found, Progress, Query, QueryError, ROUND_MIN, Type, pause};
+use callboard_common::child_process;
+use callboard_common::watch::{Found, Progress, Query, QueryError, ROUND_MIN, Type, pause};
 use clap::Args;
 use http::{Method, StatusCode};
 use tokio::io::AsyncWriteExt as _;

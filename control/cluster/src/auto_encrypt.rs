@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use callboard_common::private_files;
+use callboard_common::tls::issue::Issued;
 use callboard_proto::NodeName;
 use callboard_proto::backoff;
 use rcgen::KeyPair;
@@ -16,12 +18,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::handle::Cluster;
-use crate::private_files;
 use crate::rpc::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
 use crate::rpc::{RpcClient, RpcTls, decode, encode};
 use crate::sockets::TcpDialer;
 use crate::tls::Tls;
-use crate::tls::issue::Issued;
 
 /// The first pause between two requests; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

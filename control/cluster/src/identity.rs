@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use arc_swap::ArcSwap;
+use callboard_common::consul::{CONSUL_SERVICE, VERSION};
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::text::{Meta, Tags, Text};
 use callboard_proto::{
@@ -10,10 +11,6 @@ use callboard_proto::{
 };
 use callboard_registry::{CheckRow, NewCheckRow, NodeUpdate, Registration};
 
-/// The Consul API version that clients see.
-pub const VERSION: &str = "1.22.0";
-/// The service under which control nodes are registered.
-pub const CONSUL_SERVICE: &str = "consul";
 /// Output of the `serfHealth` check of a member that responds.
 pub const ALIVE: &str = "Agent alive and reachable";
 /// Output of the `serfHealth` check of a member that does not respond.

@@ -60,7 +60,6 @@ pub mod acl;
 mod agent;
 pub mod auto_encrypt;
 pub mod client_connections;
-pub mod commit;
 mod comparison;
 pub mod descriptors;
 mod error;
@@ -77,7 +76,6 @@ pub mod links;
 mod membership;
 mod options;
 mod pauses;
-pub mod private_files;
 mod refusals;
 mod role;
 mod rpc;
@@ -99,9 +97,9 @@ pub use callboard_consensus::long_work;
 pub use error::Error;
 pub use gossip::allowed_networks::only_from;
 pub use gossip::{
-    BROADCAST_MAX, Broadcast, ForeignServer, Gossip, GossipOptions, GossipSockets, JoinError,
-    KeyError, KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList,
-    MemberRole, MemberStatus, Statement, TimedBroadcast,
+    BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError,
+    KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole,
+    MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::restore::Restore;
 pub use handle::{Cluster, View};
@@ -123,7 +121,6 @@ pub use rpc::certificate_issuer::{
 pub use rpc::leader_memory::{
     CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers,
 };
-pub use rpc::quorum::{NoMajority, Quorum, Voter};
 pub use rpc::server_info::{Health, ServerHealth, ServerInfo};
 pub use serve::{RpcHandlers, RpcServer};
 pub use upkeep::certificate_expiry::state_expiry;

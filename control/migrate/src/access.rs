@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::acl::rows::{ANONYMOUS, MANAGEMENT};
 use callboard_proto::api::acl::HIDDEN;
 use http::{Method, StatusCode};

@@ -1,8 +1,9 @@
 //! Compares what two clusters decide when no rule or intention matches, and which datacenters they
 //! reach.
 
-use callboard_node::api_shared::target::Target;
 use serde_json::Value;
+
+use callboard_common::target::Target;
 
 use crate::error::Error;
 use crate::remote::Remote;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
-use callboard_node::api_shared::target::Target;
+use callboard_common::consul::CONSUL_SERVICE;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{BRIDGE, MASK};
 use callboard_proto::check::{RELEASE_HOLD, SERF_HEALTH};
 use serde_json::{Value, json};

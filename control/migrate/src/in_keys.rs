@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{ACTIVE, Move, STATE};
 use callboard_registry::{BridgeBoard, BridgeRequest, LedgerPage};
 use serde_json::json;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use http::Method;
 use serde_json::{Value, json};
 

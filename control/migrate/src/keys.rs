@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard::http::ApiResponse;
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::kv::decode_base64;
 use callboard_proto::api::txn::{TxnResult, TxnShown};
 use callboard_proto::bridge::KEYS;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use callboard::Client;
 use callboard::http::{Address, ApiResponse};
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::meta::INDEX;
 use callboard_proto::api::txn::TxnShown;
 use callboard_proto::bridge::{BRIDGE, FORWARDED, PARAMETER, Side};

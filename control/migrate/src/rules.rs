@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::acl::HIDDEN;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use http::Method;

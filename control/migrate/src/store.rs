@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::kv::KvShown;
 use http::Method;
 use serde::Serialize;

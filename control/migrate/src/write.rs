@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_node::catalog::entry_order::kind_order;
 use callboard_proto::acl::rows::ANONYMOUS;
 use futures_util::{StreamExt as _, stream};

@@ -14,19 +14,16 @@
 //! | this host | [`local_state`] | what is registered with this agent, and its sync with the registry |
 //! | | [`definitions`] | services and checks that come from files |
 //! | | [`event`], [`exec`], [`watch_handler`] | user events, remote commands, handlers of watches |
-//! | | [`host`] | child processes, and facts about the machine |
+//! | | [`host`] | facts about the machine |
 //! | the cluster | [`health`] | checks, sessions and presences |
-//! | | [`connect`] | the CA of the mesh, and the settings of its proxies |
+//! | | [`connect`] | the CA of the mesh |
 //! | | [`datacenters`] | replication from the primary, and copies of remote services |
 //! | | [`login`] | requests to the systems that vouch for a login |
 //! | | [`scheduled_snapshots`] | the leader's snapshots |
 //! | readers | [`dns`] | the DNS server |
 //! | | [`catalog`] | views of the registry that several interfaces share |
-//! | | [`api_shared`] | paths and bodies that the HTTP API shares with its clients |
-//! | operators | [`traffic`] | which services call each other, and how the calls end |
-//! | | [`problems`] | what needs attention |
+//! | operators | [`traffic`], [`problems`] | what `callboard_diagnosis` needs from the registry, and writes to it |
 //! | | [`change_log`], [`telemetry`] | recent changes; metrics and the log |
-//! | all of these | [`text`] | decoding, masking and formatting |
 //!
 //! # Invariants
 //!
@@ -44,7 +41,6 @@
 //!    TTL timer. A change of its status is written through `health/check/checks.rs`.
 //! 3. Readers see the instance in their next state of the registry, as in `dns/find.rs`.
 
-pub mod api_shared;
 pub mod catalog;
 pub mod change_log;
 pub mod connect;
@@ -61,6 +57,5 @@ pub mod login;
 pub mod problems;
 pub mod scheduled_snapshots;
 pub mod telemetry;
-pub mod text;
 pub mod traffic;
 pub mod watch_handler;

@@ -10,17 +10,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use callboard_cluster::identity::VERSION;
-use callboard_cluster::{Cluster, acl, private_files};
+use callboard_cluster::{Cluster, acl};
+use callboard_common::consul::VERSION;
+use callboard_common::private_files;
+use callboard_common::responses::snapshots::SnapshotReport;
+use callboard_common::text::timestamp::rfc3339;
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{Registry, snapshot};
 use parking_lot::Mutex;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-
-use crate::text::timestamp::rfc3339;
 
 /// The longest pause after a failure.
 const RETRY: Duration = Duration::from_secs(60);
@@ -37,22 +36,6 @@ pub struct Schedule {
     pub interval: Duration,
     /// The number of snapshots to keep; 0 keeps all.
     pub retain: usize,
-}
-
-/// The body of `/v1/operator/snapshots`.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct SnapshotReport {
-    /// The leader.
-    pub node: String,
-    /// The time between two snapshots; null if the leader has no schedule.
-    pub interval_seconds: Option<u64>,
-    /// The newest snapshot.
-    pub file: Option<String>,
-    /// Its age.
-    pub age_seconds: Option<u64>,
-    /// Why the last attempt failed.
-    pub error: Option<String>,
 }
 
 /// The scheduled snapshots of this node; clones share them.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::{Cluster, LeaderTerm};
-use callboard_node::traffic::{RefusedReporter, TrafficTable};
+use callboard_common::responses::release::ReleaseReport;
+use callboard_diagnosis::traffic::{RefusedReporter, TrafficTable};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::traffic::{ComparedService, TrafficSummary};
 use callboard_registry::{Author, Command, Registry, ReleaseCommand};
@@ -14,7 +15,6 @@ use tracing::{info, warn};
 use crate::course::{Next, next};
 use crate::error::Error;
 use crate::release::{Release, ReleaseState, following};
-use crate::report::ReleaseReport;
 use crate::request::{Action, act, completed};
 use crate::upgrade;
 use crate::watch::{Watches, now_ms};
@@ -78,7 +78,7 @@ impl Releases {
             .rfind(|release| id.is_none_or(|id| release.id == id))?;
 
         Some(self.watches.with(service, |watched| {
-            ReleaseReport::new(&registry, release, watched, Instant::now())
+            crate::report::report(&registry, release, watched, Instant::now())
         }))
     }
 

@@ -64,5 +64,4 @@ pub use error::Error;
 pub use leader::Releases;
 pub use plan::ReleasePlan;
 pub use release::{Cause, ReleaseState};
-pub use report::{ReleaseClock, ReleaseDecision, ReleaseReport, VersionFigures};
 pub use request::Action;

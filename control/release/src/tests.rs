@@ -5,7 +5,8 @@ mod neighbors;
 
 use std::time::{Duration, Instant};
 
-use callboard_node::traffic::Traffic;
+use callboard_common::responses::release::ReleaseReport;
+use callboard_diagnosis::traffic::Traffic;
 use callboard_proto::CheckStatus::{Critical, Passing};
 use callboard_proto::api::traffic::TrafficSummary;
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use crate::course::{Next, next};
 use crate::plan::ReleasePlan;
 use crate::release::ReleaseState::{self, Aborted, Held, Paused, Promoted, Running};
 use crate::release::{Cause, Release};
-use crate::report::ReleaseReport;
 use crate::request::Action;
 use crate::testing::{Web, plan, registration, start};
 use crate::watch::Watches;
@@ -97,7 +97,7 @@ impl Trial {
 
     fn report(&self) -> ReleaseReport {
         self.watches.with("web", |watched| {
-            ReleaseReport::new(&self.web.0, &self.release(), watched, self.now)
+            crate::report::report(&self.web.0, &self.release(), watched, self.now)
         })
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use callboard_node::traffic::{Flow, RefusedReporter};
+use callboard_diagnosis::traffic::{Flow, RefusedReporter};
 use callboard_proto::api::agent::OWNER_META;
 use callboard_proto::api::traffic::{ComparedService, ProcessLife, ServiceCalls, TrafficSummary};
 use callboard_proto::check::SERVICE_MAINTENANCE;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cli::print_note;
+use callboard_common::text::mask::mask;
+use callboard_common::text::printable;
 use callboard_node::telemetry::log_stream::LogStream;
-use callboard_node::text::mask::mask;
-use callboard_node::text::printable;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -72,7 +72,7 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
     };
     info!(
         version = env!("CARGO_PKG_VERSION"),
-        commit = callboard_cluster::commit::get(),
+        commit = callboard_common::commit::get(),
         "starting"
     );
 

@@ -1,15 +1,39 @@
-//! Adds `agent`, `validate` and `healthcheck` to the client commands, and runs the command that the
-//! arguments name.
+//! Adds the commands that need the insides of a node to the client commands, and runs the command
+//! that the arguments name.
 
 use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
 
-use callboard_cli::{ExitCodes, Failure, Invocation, with_examples};
-use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches};
+use callboard_cli::{CommandResult, ExitCodes, Failure, Invocation, block_on, with_examples};
+use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches, Subcommand};
 
 use super::validate::{self, Validate};
-use super::{agent, healthcheck};
+use super::{agent, bridge, data_dir, healthcheck, migrate};
 use crate::config::AgentFlags;
+
+#[derive(Debug, Subcommand)]
+enum DataCommand {
+    /// Keep Consul and Callboard in step while hosts move
+    #[command(subcommand)]
+    Bridge(bridge::Bridge),
+    /// Work on the data directory of a stopped node
+    DataDir(data_dir::DataDir),
+    /// Export services, keys, policies and tokens as JSON
+    Export(migrate::Export),
+    /// Import services, keys, policies and tokens from Consul or from an export
+    Import(Box<migrate::Import>),
+}
+
+impl DataCommand {
+    fn run(self) -> CommandResult {
+        match self {
+            Self::Bridge(bridge) => block_on(bridge::run(bridge)),
+            Self::DataDir(arguments) => data_dir::run(&arguments),
+            Self::Export(export) => block_on(migrate::export(export)),
+            Self::Import(import) => block_on(migrate::import(*import)),
+        }
+    }
+}
 
 /// Runs the command line and returns the exit code.
 #[must_use]
@@ -29,6 +53,9 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         },
         Some(("validate", matches)) => exit_codes.report(flags(matches).and_then(validate::run)),
         Some(("healthcheck", _)) => exit_codes.report(healthcheck::run()),
+        Some((name, _)) if DataCommand::has_subcommand(name) => {
+            exit_codes.report(flags(&invocation.matches).and_then(DataCommand::run))
+        }
         _ => invocation.run(),
     }
 }
@@ -39,7 +66,9 @@ pub(super) fn definition() -> Command {
         Validate::augment_args(Command::new("validate")).about("Check configuration files");
     let healthcheck = Command::new("healthcheck")
         .about("In the container image: exit with 0 if the node is ready");
-    callboard_cli::definition([agent_definition(), validate, healthcheck])
+    let on_data = DataCommand::augment_subcommands(Command::new("callboard"));
+    let own = [agent_definition(), validate, healthcheck];
+    callboard_cli::definition(own.into_iter().chain(on_data.get_subcommands().cloned()))
 }
 
 fn agent_definition() -> Command {

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use callboard_node::text::encoding::decode;
+use callboard_common::text::encoding::decode;
 use callboard_proto::api::loose;
 use callboard_proto::{hcl, json};
 use serde_json::Value;

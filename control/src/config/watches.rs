@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use callboard_cluster::acl::Secret;
-use callboard_node::watch_handler::{Handler, Query, Type, WatchDefinition};
+use callboard_common::watch::{Query, Type};
+use callboard_node::watch_handler::{Handler, WatchDefinition};
 use callboard_proto::definition::{HttpProbe, Tls};
 use callboard_proto::duration::GoDuration;
 use clap::ValueEnum as _;

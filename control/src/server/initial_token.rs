@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use callboard_cluster::acl::{Acl, Secret, digest};
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use callboard_proto::Index;
 use callboard_registry::Registry;
 use tracing::{info, warn};

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use callboard::journal;
-use callboard_node::text::mask::mask;
+use callboard_common::text::mask::mask;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tracing::{Level, Metadata};

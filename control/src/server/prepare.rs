@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use callboard_api::AuditLog;
 use callboard_cluster::auto_encrypt::AutoEncrypt;
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use callboard_node::definitions::consul_data::{ConsulData, is_of_consul_server};
 use tracing::warn;
 

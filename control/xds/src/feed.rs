@@ -10,8 +10,8 @@ use std::sync::{Arc, Once, Weak};
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{Access, Secret};
+use callboard_common::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::client_rules::remove_unusable;
-use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
 use callboard_node::datacenters::copies::{Copies, CopyView, instance_for_wan, node_for_wan};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::acl::Access;
-use callboard_node::connect::envoy::{Entries, ProxySettings, Socket, TlsLimits};
+use callboard_common::envoy::{Entries, ProxySettings, Socket, TlsLimits};
 use callboard_node::connect::service_uri;
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::decode::Unknown;

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::telemetry::{Rejection, RejectionGuard};
+use callboard_common::responses::xds::Rejection;
+use callboard_node::telemetry::RejectionGuard;
 use tracing::warn;
 
 use crate::Xds;

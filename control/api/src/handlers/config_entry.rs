@@ -153,7 +153,7 @@ pub(super) fn validate(entry: &ConfigEntry) -> Result<(), String> {
     entry
         .validate()
         .map_err(|error| EntryError::from(error).to_string())?;
-    callboard_node::connect::envoy::MeshTls::validate(entry)?;
+    callboard_common::envoy::MeshTls::validate(entry)?;
     check_entry(entry)?;
     callboard::rate_limit::validate(entry)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::acl::{Access, Denial};
-use callboard_node::api_shared::config_plan::{
+use callboard_common::responses::config_plan::{
     ConfigObstacle, ConfigPlan, ConfigStep, WANTED_BYTES_MAX,
 };
 use callboard_node::catalog::entry_order::kind_order;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;

@@ -1,6 +1,6 @@
 //! `/v1/event/…`: user events.
 
-use callboard_node::event::EventFilter;
+use callboard_common::event_filter::EventFilter;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::event::{EVENT_BYTES_MAX, UserEvent};

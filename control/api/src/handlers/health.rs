@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
+use callboard_diagnosis::problems::CheckCondition;
 use callboard_node::catalog::{instance_checks, service_entry, watched_entry};
-use callboard_node::problems::CheckCondition;
+use callboard_node::problems::check_conditions;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
 use callboard_proto::api::watched_entry::WatchedEntry;
@@ -62,7 +63,7 @@ pub(crate) const ROUTES: &[Route] = &[
     query(
         "/v1/health/conditions",
         "List the phase and the cause of each check with a fault",
-        |_call, _options| Ok(Query::json(vec![Topic::Checks], CheckCondition::list)),
+        |_call, _options| Ok(Query::json(vec![Topic::Checks], check_conditions)),
     )
     .with(&[READ])
     .returns(schema_of::<Vec<CheckCondition>>())

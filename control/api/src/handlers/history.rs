@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use callboard_cluster::View;
 use callboard_cluster::acl::Access;
-use callboard_node::api_shared::history::{RolledBack, VersionShown};
+use callboard_common::responses::history::{RolledBack, VersionShown};
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
@@ -18,6 +18,7 @@ use callboard_registry::{
     Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version,
 };
 
+use super::version_shown::{shown, with_change, with_value};
 use super::{config_entry, kv};
 use crate::guard::input::index;
 use crate::read::headers::stamp;
@@ -125,12 +126,11 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
         let found = deletions(&view.registry, &subject)
             .filter(|deletion| may_read(&access, deletion.subject));
         let shown: Vec<_> = found
-            .map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true))
+            .map(|deletion| shown(deletion.subject, &deletion.version, true))
             .collect();
         json(&shown, call.pretty())
     } else if call.params.has("purges") {
-        let show =
-            |purge: Arc<Version>| VersionShown::of(&subject, &purge, false).with_value(&purge);
+        let show = |purge: Arc<Version>| with_value(shown(&subject, &purge, false), &purge);
         json(
             &view.registry.purges(&subject).map(show).collect::<Vec<_>>(),
             call.pretty(),
@@ -157,19 +157,19 @@ fn read_versions(
     let creation = is_only_created(registry, subject, &versions);
     let show = |version: &Arc<Version>| VersionShown {
         creation,
-        ..VersionShown::of(subject, version, Some(version.index) == newest)
+        ..shown(subject, version, Some(version.index) == newest)
     };
 
     if let Some(wanted) = call.index_parameter("version")? {
         let version = find(subject, &versions, Some(wanted))?;
-        return Ok(json(&show(version).with_value(version), call.pretty()));
+        return Ok(json(&with_value(show(version), version), call.pretty()));
     }
 
     // Each version is described by its difference from the one before.
     let mut listed = Vec::new();
     let mut before = None;
     for version in &versions {
-        listed.push(show(version).with_change(subject, version, before));
+        listed.push(with_change(show(version), subject, version, before));
         before = Some(&**version);
     }
     listed.reverse();

@@ -27,4 +27,5 @@ pub(crate) mod status;
 pub(crate) mod traffic;
 pub(crate) mod txn;
 pub(crate) mod ui;
+mod version_shown;
 pub(crate) mod xds;

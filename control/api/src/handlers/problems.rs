@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
-use callboard_node::api_shared::target::Target;
-use callboard_node::problems::{CatalogHealth, Hidden, Problem, Report, Source, gather, judge};
+use callboard_common::target::Target;
+use callboard_diagnosis::problems::{
+    CatalogHealth, Hidden, Problem, Report, Source, gather, judge,
+};
 use callboard_registry::Topic;
 use futures_util::future::BoxFuture;
 
@@ -83,7 +85,7 @@ async fn read_catalog(api: &Api, token: Option<&Secret>) -> Option<CatalogHealth
     let registry = api.cluster.registry();
     let access = api.access(&registry, token).ok()?;
     let is_large = registry.is_large(&Topic::Checks) || registry.is_large(&Topic::Services);
-    let read = || CatalogHealth::of(&registry, &access);
+    let read = || callboard_node::problems::catalog_health(&registry, &access);
     Some(api.long_work.run_if(is_large, read).await)
 }
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::LeaderTerm;
+use callboard_common::responses::release::ReleaseReport;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
-use callboard_release::{Action, ChangedRoutes, Error, ReleasePlan, ReleaseReport, Releases};
+use callboard_release::{Action, ChangedRoutes, Error, ReleasePlan, Releases};
 use http::Method;
 use tracing::warn;
 

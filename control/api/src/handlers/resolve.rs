@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use callboard::route::{CallView, Rules, compile};
 use callboard_cluster::acl::Access;
-use callboard_node::catalog::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
+use callboard_diagnosis::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
 use callboard_node::catalog::{service_entry, watched_entry};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::watched_entry::WatchedEntry;

@@ -5,9 +5,9 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use callboard_cluster::identity::VERSION;
 use callboard_cluster::{Cluster, Restore};
-use callboard_node::datacenters::replication::RestoreEffect;
+use callboard_common::consul::VERSION;
+use callboard_common::responses::datacenters::RestoreEffect;
 use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use callboard_cluster::Quorum;
 use callboard_cluster::tls::first_to_expire;
-use callboard_node::problems;
+use callboard_common::responses::quorum::Quorum;
+use callboard_diagnosis::problems;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::prometheus;

@@ -4,11 +4,12 @@
 use std::time::{Instant, SystemTime};
 
 use callboard_cluster::acl::Access;
-use callboard_cluster::identity::CONSUL_SERVICE;
-use callboard_node::traffic::{
-    CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, is_critical,
-    name_statuses, preceding_change, report, stays_up, validate,
+use callboard_common::consul::CONSUL_SERVICE;
+use callboard_diagnosis::traffic::{
+    CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, name_statuses, report,
+    validate,
 };
+use callboard_node::traffic::{is_critical, preceding_change, stays_up};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use callboard_proto::{CheckStatus, InstanceId, NodeName, ServiceName};

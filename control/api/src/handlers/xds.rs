@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
 use callboard_cluster::{Cluster, MemberStatus};
-use callboard_node::telemetry::{Rejection, RejectionReport};
+use callboard_common::responses::xds::{Rejection, RejectionReport};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::meta::{FILTERED_BY_ACLS, TOKEN};
 use futures_util::future::join_all;

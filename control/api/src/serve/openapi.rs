@@ -1,6 +1,6 @@
 //! The OpenAPI 3.1.0 document of the HTTP API, generated from its routes.
 
-use callboard_cluster::identity::VERSION;
+use callboard_common::consul::VERSION;
 use schemars::SchemaGenerator;
 use schemars::generate::{Contract, SchemaSettings};
 use serde_json::{Map, Value, json};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use callboard_node::api_shared::config_plan::{
+use callboard_common::responses::config_plan::{
     ConfigObstacle, ConfigPlan, ConfigStep, WANTED_BYTES_MAX,
 };
 use callboard_proto::api::config::ConfigShown;

@@ -3,8 +3,9 @@
 
 use std::net::SocketAddr;
 
-pub(super) use callboard_node::dns::probe::Reply;
-use callboard_node::dns::probe::ask;
+use callboard_common::dns_probe::ask;
+
+pub(super) use callboard_common::dns_probe::Reply;
 use serde::Deserialize;
 
 use crate::client::{Api, Target};

@@ -18,7 +18,7 @@ pub(super) struct Facts {
     /// The contacted node.
     pub(super) node: Option<NodeFacts>,
     /// The cluster, as the contacted node sees it.
-    pub(super) cluster: Option<callboard_node::problems::Report>,
+    pub(super) cluster: Option<callboard_diagnosis::problems::Report>,
     /// The named service.
     pub(super) service: Option<ServiceFacts>,
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use callboard::http::Address;
-use callboard_node::problems::Member;
+use callboard_diagnosis::problems::Member;
 use callboard_proto::clock::parse_date;
 use http::Method;
 use tokio::net::{TcpStream, UnixStream};

@@ -7,7 +7,7 @@ use std::io;
 use callboard::http::Address;
 use callboard::route::{Rules, compile};
 use callboard::watch::endpoint;
-use callboard_node::problems::Conditions;
+use callboard_diagnosis::problems::Conditions;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::spill;
 use futures_util::{StreamExt as _, stream};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use callboard::client::{KvPut, KvRemove};
 use callboard::lock::{Session, SessionSettings};
-use callboard_node::event::EventFilter;
-use callboard_node::exec::{Job, JobCall, JobKeys, PREFIX, Part};
+use callboard_common::event_filter::EventFilter;
+use callboard_common::exec::{Job, JobCall, JobKeys, PREFIX, Part};
 use callboard_proto::api::event::{self, UserEvent};
 use callboard_proto::api::kv::Base64;
 use callboard_proto::api::query::ReadOptions;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use callboard_node::exec::{JobKeys, Part};
+use callboard_common::exec::{JobKeys, Part};
 
 /// An unterminated line is printed in pieces of this many bytes.
 const LINE_MAX: usize = 64 * 1024;
@@ -160,7 +160,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use callboard_node::exec::JobCall;
+    use callboard_common::exec::JobCall;
 
     fn job() -> JobKeys {
         JobCall {

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use callboard_cluster::private_files;
-use callboard_cluster::tls::issue::Issued;
+use callboard_common::private_files;
+use callboard_common::tls::issue::Issued;
 
 use crate::client::{Api, ClientFlags, Secret, Target};
 use crate::definition_file;

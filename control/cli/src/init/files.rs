@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use callboard_cluster::tls::issue::{
+use callboard_common::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate, certificate_for,
 };
 use serde_json::{Value, json};

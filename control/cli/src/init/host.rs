@@ -3,7 +3,8 @@
 
 use std::net::SocketAddr;
 
-use callboard_cluster::tls::issue::Role;
+use callboard_common::tls::issue::Role;
+
 use serde_json::json;
 
 use super::addition::Addition;

@@ -4,8 +4,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
-use callboard_cluster::private_files;
-use callboard_cluster::tls::issue::{Issued, Role};
+use callboard_common::private_files;
+use callboard_common::tls::issue::{Issued, Role};
 use clap::Args;
 use serde_json::{Value, json};
 use uuid::Uuid;

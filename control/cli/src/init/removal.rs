@@ -6,7 +6,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use callboard_node::problems::read_quorum;
+use callboard_diagnosis::problems::read_quorum;
 use callboard_proto::api::health::ServiceEntry;
 use serde_json::json;
 use tokio::time::Instant;

@@ -1,8 +1,9 @@
 //! `init -renew`: signs the key of every node again, and hands the certificates to the running
 //! nodes.
 
-use callboard_cluster::tls::issue::Role;
 use time::OffsetDateTime;
+
+use callboard_common::tls::issue::Role;
 
 use super::directory::{self, Directory, Node};
 use super::files::issue;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use callboard_cluster::tls::issue::Role;
+use callboard_common::tls::issue::Role;
 
 use super::addition::Addition;
 use super::directory::{self, Directory, Node, urls};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::duration::GoDuration;

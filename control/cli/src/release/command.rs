@@ -1,7 +1,8 @@
 //! The subcommands of `release`.
 
+use callboard_common::responses::release::ReleaseReport;
+use callboard_proto::api::release::{ReleasePlan, ReleaseState};
 use callboard_proto::duration::GoDuration;
-use callboard_release::{ReleasePlan, ReleaseReport, ReleaseState};
 use clap::{Args, Subcommand};
 use serde_json::json;
 

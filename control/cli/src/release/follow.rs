@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use callboard_release::{ReleaseReport, ReleaseState};
+use callboard_common::responses::release::ReleaseReport;
+use callboard_proto::api::release::ReleaseState;
 use tokio::signal::unix::SignalKind;
 
 use super::screen::Progress;

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use callboard_release::{
-    ReleaseClock, ReleaseDecision, ReleaseReport, ReleaseState, VersionFigures,
+use callboard_common::responses::release::{
+    ReleaseClock, ReleaseDecision, ReleaseReport, VersionFigures,
 };
+use callboard_proto::api::release::ReleaseState;
 
 use crate::error::Failure;
 use crate::output::{cells, print_line, print_note, table, write};

@@ -1,8 +1,8 @@
 //! The arguments and exit codes of `resolve`.
 
 use callboard::route::CallView;
-use callboard_node::catalog::explain::{Caller, explain};
-use callboard_node::catalog::grpc_rules::ignored_by_grpc;
+use callboard_common::grpc_rules::ignored_by_grpc;
+use callboard_diagnosis::explain::{Caller, explain};
 use callboard_proto::api::discovery_chain::ChainAnswer;
 use clap::Args;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard::route::{Rules, compile};
-use callboard_node::catalog::explain::{Facts, RULE_KINDS, routes};
+use callboard_diagnosis::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::{
     FILTERED_BY_ACLS, KNOWN_LEADER, MISSING_PERMISSION, READ_INSTANCES,

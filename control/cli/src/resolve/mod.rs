@@ -1,6 +1,6 @@
 //! `resolve`: which instances a client would call by the registry's rules, and why not the others.
 //!
-//! `facts` reads the rules and the instances, `callboard_node::catalog::explain` has the SDK follow
+//! `facts` reads the rules and the instances, `callboard_diagnosis::explain` has the SDK follow
 //! them, and `screen` prints the result.
 
 mod command;

@@ -1,6 +1,6 @@
 //! Prints the explanation as text.
 
-use callboard_node::catalog::explain::{Explanation, Instance, percent};
+use callboard_diagnosis::explain::{Explanation, Instance, percent};
 
 use crate::terminal::{Cell, Terminal, Tone};
 

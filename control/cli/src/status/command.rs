@@ -1,7 +1,8 @@
 //! The flags and exit codes of `status`.
 
-use callboard_node::problems::{ReadResult, Report, gather, judge};
 use clap::Args;
+
+use callboard_diagnosis::problems::{ReadResult, Report, gather, judge};
 
 use super::screen::screen;
 use crate::certificate::presented;

@@ -1,4 +1,4 @@
-//! `status`: the health of the cluster on one screen, as `callboard_node::problems` judges it.
+//! `status`: the health of the cluster on one screen, as `callboard_diagnosis::problems` judges it.
 
 mod command;
 mod screen;

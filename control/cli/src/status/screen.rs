@@ -1,7 +1,8 @@
 //! Prints the report as text.
 
-use callboard_node::problems::{Report, Severity};
-use callboard_release::ReleaseState;
+use callboard_proto::api::release::ReleaseState;
+
+use callboard_diagnosis::problems::{Report, Severity};
 
 use crate::datacenter;
 use crate::terminal::{Cell, Terminal, Tone};

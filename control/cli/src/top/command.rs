@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use callboard_node::text::mask::mask;
+use callboard_common::text::mask::mask;
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Args;
 use http::{Method, StatusCode};

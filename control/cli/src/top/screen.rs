@@ -1,10 +1,11 @@
 //! The metrics of `top` as text.
 
-use callboard_node::text::success_rate::{outcome, rejections, success_rate};
-use callboard_node::traffic::{
+use clap::ValueEnum;
+
+use callboard_common::text::success_rate::{outcome, rejections, success_rate};
+use callboard_diagnosis::traffic::{
     ConnectionFigures, Figures, RouteFigures, TrafficReport, cause_words,
 };
-use clap::ValueEnum;
 
 use crate::terminal::{Cell, Terminal, Tone};
 use crate::traffic_text::{

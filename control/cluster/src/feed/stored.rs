@@ -3,11 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
+use callboard_common::private_files;
 use callboard_consensus::Peer;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
-
-use crate::private_files;
 
 /// The file in the data directory.
 const FILE: &str = "client-agent.json";

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use callboard_common::responses::quorum::ForeignServer;
 
 use super::member_info::MemberInfo;
 
@@ -17,18 +16,6 @@ const REPEATED_AFTER: Duration = Duration::from_secs(3);
 /// How long a meeting counts: longer than two default intervals of `retry_join`.
 const KEPT: Duration = Duration::from_secs(75);
 const SERVERS_MAX: usize = 16;
-
-/// A server with the id of another cluster.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct ForeignServer {
-    /// Its node name.
-    pub node: String,
-    /// The address of its port between nodes.
-    pub address: String,
-    /// The id of its cluster.
-    pub cluster: String,
-}
 
 struct Meetings {
     server: ForeignServer,

@@ -33,7 +33,6 @@ mod vivaldi;
 
 pub use broadcast::{BROADCAST_MAX, Broadcast, TimedBroadcast};
 pub use error::JoinError;
-pub use foreign::ForeignServer;
 pub use handle::Gossip;
 pub use keyring::{KeyError, Keyring, KeyringOptions};
 pub use keyring_operation::KeyReport;

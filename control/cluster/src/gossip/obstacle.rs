@@ -5,10 +5,11 @@
 
 use std::time::SystemTime;
 
+use callboard_common::tls::{Certificate, Validity};
+
 use super::handle::Gossip;
 use super::member_list::MemberList;
 use super::statement::Statement;
-use crate::tls::{Certificate, Validity};
 
 const RENEW: &str = "renew it: callboard init -renew, in the directory of the cluster; rotate.md has \
                      other ways. If the date is wrong, correct the clock of this host";

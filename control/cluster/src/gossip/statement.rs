@@ -8,11 +8,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use callboard_common::responses::quorum::ForeignServer;
 use callboard_registry::NEWEST_COMMANDS;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
-
-use super::foreign::ForeignServer;
 
 /// The first byte of a list of statements: its format.
 const FORMAT: u8 = 1;
@@ -104,7 +103,7 @@ impl Statements {
             start,
             &Statement {
                 release,
-                commit: crate::commit::get().to_owned(),
+                commit: callboard_common::commit::get().to_owned(),
                 reads: NEWEST_COMMANDS,
                 ..Statement::default()
             },

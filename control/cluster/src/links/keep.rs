@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_common::private_files;
 use callboard_proto::backoff;
 use callboard_registry::Topic;
 use futures_util::StreamExt as _;
@@ -21,7 +22,7 @@ use super::greeting::Greeting;
 use super::handle::{Links, SILENCE_MAX};
 use crate::gossip::join::resolve;
 use crate::http2::{Cause, whole_body};
-use crate::{join_command, private_files};
+use crate::join_command;
 
 /// The port of an address that names none.
 const DEFAULT_PORT: u16 = 8302;

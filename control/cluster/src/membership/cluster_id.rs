@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_common::private_files;
 use callboard_consensus::folder::{Cursor, Folder};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::handle::Cluster;
-use crate::private_files;
 
 /// The file in the data directory.
 const FILE: &str = "cluster-id";

@@ -4,11 +4,11 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use callboard_common::private_files;
 use callboard_consensus::Raft;
 use tracing::warn;
 
 use crate::feed::stored::Stored;
-use crate::private_files;
 
 /// The file in the data directory: one address.
 const FILE: &str = "advertise-addr";

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use callboard_common::private_files;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::gossip::{Member, MemberList};
 use crate::handle::Cluster;
-use crate::private_files;
 
 /// The file in the data directory: a list of addresses.
 const FILE: &str = "members.json";

@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use callboard_common::responses::quorum::{NoMajority, Quorum};
 use callboard_proto::NodeName;
 use tracing::{info, warn};
 
@@ -16,7 +17,6 @@ use crate::error::Error;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
 use crate::rpc::LeaderRequest;
-use crate::rpc::quorum::{NoMajority, Quorum};
 
 /// How long each step may take.
 const STEP_MAX: Duration = Duration::from_secs(2);

@@ -4,15 +4,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use callboard_common::responses::quorum::{ForeignServer, Quorum, Voter};
 use callboard_consensus::Peer;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::autopilot::replaced_voters;
-use crate::gossip::ForeignServer;
 use crate::handle::Cluster;
-use crate::rpc::quorum::{Quorum, Voter};
 use crate::rpc::{Lane, RpcError, encode};
 
 /// The path of the request. Its body says whether the receiver may ask its leader. The response is

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_consensus::{Peer, Status};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::{CheckStatus, NodeName};
@@ -21,9 +22,7 @@ use crate::error::Error;
 use crate::gossip::{Broadcast, Member, MemberInfo, MemberList, MemberRole, MemberStatus};
 use crate::handle::Cluster;
 use crate::handle::voter_change::VoterChange;
-use crate::identity::{
-    ALIVE, CONSUL_SERVICE, NOT_LIVE, alive_check, node_row, serf_health, server_instance,
-};
+use crate::identity::{ALIVE, NOT_LIVE, alive_check, node_row, serf_health, server_instance};
 use crate::leader_term::LeaderTerm;
 use crate::rpc::PeerAddress;
 

@@ -36,7 +36,6 @@ pub(crate) mod detour;
 pub(crate) mod leader_memory;
 mod multiplexed;
 mod pooled;
-pub(crate) mod quorum;
 pub(crate) mod server_info;
 pub(crate) mod tls;
 mod wire;

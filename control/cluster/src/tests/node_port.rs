@@ -5,6 +5,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use callboard_common::tls::issue::{
+    AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
+};
 use callboard_consensus::Rpc;
 use callboard_registry::{Command, KvCondition};
 use http::{Request, Response};
@@ -28,9 +31,6 @@ use crate::RpcTls;
 use crate::acl::AccessRules;
 use crate::feed::message::ExcerptRequest;
 use crate::rpc::{InitialVoter, LeaderRequest, ReadGuarantee, encode};
-use crate::tls::issue::{
-    AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
-};
 use crate::tls::{Purpose, Tls, TlsSettings};
 use crate::write::log_entry;
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use arc_swap::ArcSwap;
+use callboard_common::tls::issue::Issued;
 use parking_lot::Mutex;
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::issue::Issued;
 use super::load;
 use super::settings::{Purpose, TlsError, TlsSettings};
 

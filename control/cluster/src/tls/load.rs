@@ -7,6 +7,8 @@ use std::hash::Hasher as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use callboard_common::tls::check_renewal;
+use callboard_common::tls::issue::Issued;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -14,8 +16,6 @@ use rustls::server::{ResolvesServerCertUsingSni, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use twox_hash::XxHash3_64;
 
-use super::certificate::check_renewal;
-use super::issue::Issued;
 use super::settings::{Purpose, TlsError, TlsSettings, TlsVersion};
 use super::verify::{AnyCertificate, AnyName};
 

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
+use callboard_common::private_files;
+use callboard_common::tls::check_renewal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::certificate::check_renewal;
 use super::context::Tls;
 use super::{load, reload_all};
-use crate::private_files;
 
 /// Stores a renewal in PEM, and uses it on the interfaces whose certificate it renews. Blocks on
 /// the file system.

@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use callboard_common::tls::issue::{
+    AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
+};
 use rustls::pki_types::ServerName;
 use time::OffsetDateTime;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
 use super::*;
 
 fn now() -> OffsetDateTime {
@@ -274,7 +276,7 @@ fn a_renewal_outlasts_a_restart_but_not_a_new_key() {
     };
     let running = [loaded(settings.clone())];
     let offer = |of: &Issued, role, days, by: &Issued| {
-        let new = issue::certificate_for(
+        let new = callboard_common::tls::issue::certificate_for(
             &of.key,
             &CertificateOptions {
                 days,

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_common::tls::Certificate;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::certificate::Certificate;
 use super::context::{Reloaded, Tls};
 
 /// How often the files are checked.

@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use callboard_common::private_files;
 use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
 use parking_lot::RwLock;
 use serde_json::{Map, Value};
 
 use super::secret::Secret;
-use crate::private_files;
 
 static ANONYMOUS: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
 

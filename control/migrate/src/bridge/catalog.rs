@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::limits::META_PAIRS_MAX;
 use callboard_proto::bridge::{BRIDGE, MASK, Side};
 use callboard_proto::check::SERF_HEALTH;

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{Move, Phase, Side};
 use http::StatusCode;
 use tokio::time::sleep;

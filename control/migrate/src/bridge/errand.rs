@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{BRIDGE, KEYS, Move, PAIRING, Side};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ pub async fn run_errand(state: &Move, errand: Errand) -> Result<Value, String> {
     let run = async {
         let connection = state.consul.as_ref().ok_or(Error::Ended("has ended"))?;
         let consul = Remote::new(
-            callboard_node::api_shared::bridge::client(connection)?,
+            callboard_common::consul_client::client(connection)?,
             None,
             false,
         );

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::bridge::Move;
 use tokio::time::sleep;
 

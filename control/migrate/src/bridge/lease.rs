@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::session::{LockDelay, SessionCreated, SessionRequest};
 use callboard_proto::bridge::BRIDGE;
 use serde::Serialize;

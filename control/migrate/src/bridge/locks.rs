@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::api::session::{LockDelay, Session, SessionRequest};
 use callboard_proto::bridge::{BRIDGE, Side};
 use callboard_proto::check::SERF_HEALTH;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use callboard_node::api_shared::bridge::is_loopback;
-use callboard_node::api_shared::target::Target;
+use callboard_common::consul_client::is_loopback;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{FORWARDED, PAIRING, PARAMETER, Side};
 use futures_util::future::join_all;
 use http::Method;

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::api_shared::target::Target;
+use callboard_common::target::Target;
 use callboard_proto::bridge::{BRIDGE, Side};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::api::gateway::{GatewayService, Named, WILDCARD, carried};
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::{Node, ServiceName};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::acl::{Acl, Secret};
-use callboard_cluster::tls::Certificate;
 use callboard_cluster::{Agent, AgentCertificate, CertificateIssuer, CertificateRequest, Issuing};
+use callboard_common::tls::Certificate;
 use callboard_proto::NodeName;
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
@@ -194,7 +194,7 @@ impl CertificateIssuer for AgentIssuer {
 
 #[cfg(test)]
 mod tests {
-    use callboard_cluster::tls::Validity;
+    use callboard_common::tls::Validity;
     use callboard_proto::clock::TOLERANCE;
 
     use super::*;

@@ -3,12 +3,11 @@
 //! Root certificates and their keys are in the registry, so every control node can sign. Leaf
 //! certificates and their keys exist in the memory of the node that issued them, one per service.
 //! `authority` manages roots, `issue` and `leaf` issue certificates, `sign` builds them, `settings`
-//! validates the CA configuration. [`envoy`] reads the settings of proxies.
+//! validates the CA configuration.
 
 mod agents;
 mod authority;
 mod clock;
-pub mod envoy;
 mod error;
 mod issue;
 mod leaf;

@@ -187,7 +187,7 @@ pub(super) fn provided_root(
         field,
         reason: reason.to_owned(),
     };
-    let key = callboard_cluster::tls::signing_key(provided.key.reveal()).map_err(|_unusable_key| {
+    let key = callboard_common::tls::signing_key(provided.key.reveal()).map_err(|_unusable_key| {
         bad(
             "PrivateKey",
             "cannot be parsed; accepted: PKCS #8, SEC 1 or PKCS #1 in PEM, with a P-256, P-384, \

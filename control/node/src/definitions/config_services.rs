@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use callboard_cluster::identity::Identity;
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::api::sidecar::{Sidecar, free_port};
 use callboard_proto::api::valid::InvalidRequest;

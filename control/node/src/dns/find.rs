@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use callboard_cluster::acl::{Access, Secret};
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::dns::{
     InstanceRow as DnsInstance, Lookup, LookupResult, NodeRow, Order, RecordType, Settings,

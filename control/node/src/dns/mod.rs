@@ -14,7 +14,6 @@ mod framing;
 mod lookup;
 mod message;
 mod options;
-pub mod probe;
 mod recursor;
 mod remote;
 mod respond;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::{Broadcast, Cluster, TimedBroadcast};
+use callboard_common::event_filter::EventFilter;
 use callboard_proto::NodeName;
 use callboard_proto::api::event::{EXEC, UserEvent};
 use parking_lot::Mutex;
@@ -13,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::codec;
-use super::filter::EventFilter;
 use super::ring::Ring;
 
 /// How long firing an event waits until this node has received it.

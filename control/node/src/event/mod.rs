@@ -8,8 +8,6 @@
 
 mod codec;
 mod dispatch;
-mod filter;
 mod ring;
 
 pub use dispatch::{Events, FireError, listen};
-pub use filter::{EventFilter, InvalidFilter};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{Acl, Denial, UnknownToken};
+use callboard_common::exec::{Job, JobCall, JobKeys, Part, ProtocolError};
 use callboard_proto::NodeName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
@@ -13,7 +14,6 @@ use callboard_registry::{Command, Refusal, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::protocol::{Job, JobCall, JobKeys, Part, ProtocolError};
 use super::server_rows;
 
 /// How often a write is tried without a leader, and the pause between two attempts.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
+use callboard_common::exec::{Job, JobCall, Part};
 use callboard_proto::NodeName;
 use callboard_proto::acl::Fallback;
 use callboard_proto::api::event::UserEvent;
@@ -16,7 +17,6 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use super::job_store::{JobStore, JobStoreError};
-use super::protocol::{Job, JobCall, Part};
 use super::run::{NO_CODE, run};
 
 /// The maximum number of announcements that may wait; others are dropped.

@@ -13,9 +13,7 @@
 mod job_store;
 mod listen;
 mod output;
-mod protocol;
 mod run;
 mod server_rows;
 
 pub use listen::{Exec, listen};
-pub use protocol::{Job, JobCall, JobKeys, PREFIX, Part, ProtocolError};

@@ -13,6 +13,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use callboard::check::open_files;
+use callboard_common::child_process::{self, ChildProcess, ProcessOutput, ProgramError};
+use callboard_common::exec::{Job, JobKeys, Part};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -20,8 +22,6 @@ use tracing::{debug, warn};
 
 use super::job_store::{JobStore, JobStoreError};
 use super::output::{OUTPUT_MAX, PIECE_MAX, Pending};
-use super::protocol::{Job, JobKeys, Part};
-use crate::host::child_process::{self, ChildProcess, ProcessOutput, ProgramError};
 
 /// How long a piece that is not full waits for more output.
 const FLUSH_AFTER: Duration = Duration::from_millis(500);

@@ -1,4 +1,3 @@
-//! The host that a node runs on: its resources, and the processes that the node starts on it.
+//! The host that a node runs on: its resources.
 
-pub mod child_process;
 pub mod info;

@@ -1,6 +1,6 @@
 //! Finds the entries of a data directory without local state, in its copy of the registry. Pure.
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::bridge::BRIDGE;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::instance::STARTED_META;

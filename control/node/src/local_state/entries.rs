@@ -4,7 +4,7 @@ use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::bridge::MASK;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::{CheckId, Index, InstanceId, Node, NodeName};

@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use serde::Deserialize;
 use tracing::error;
 

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::mpsc;
 
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use tokio::sync::oneshot;
 use tracing::warn;
 

@@ -1,5 +1,4 @@
-//! Asks the other systems that a login depends on: the server with the keys of an auth method, and
-//! the API server of Kubernetes. The rules of a login are in `callboard_cluster::acl::login`.
+//! Asks the server with the keys of an auth method. The rules of a login are in
+//! `callboard_cluster::acl::login`, and the client for Kubernetes in `callboard_common`.
 
 pub mod jwks;
-pub mod kubernetes;

@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use callboard_diagnosis::problems::Problem;
 use parking_lot::Mutex;
-
-use super::problem::Problem;
 
 /// How long a result is used.
 const FRESH_FOR: Duration = Duration::from_secs(2);

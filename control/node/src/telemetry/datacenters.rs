@@ -1,9 +1,8 @@
 //! The metrics of other datacenters. They are made for each request, so that those of a removed
 //! datacenter end.
 
+use callboard_common::responses::datacenters::{DatacenterReport, LinkState};
 use callboard_proto::prometheus::Page;
-
-use crate::datacenters::report::{DatacenterReport, LinkState};
 
 type Reading = fn(&DatacenterReport) -> Option<f64>;
 

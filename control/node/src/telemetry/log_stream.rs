@@ -9,6 +9,8 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use callboard_common::text::mask::mask;
+use callboard_common::text::printable;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast;
@@ -20,9 +22,6 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::layer::{Context, Filter};
-
-use crate::text::mask::mask;
-use crate::text::printable;
 
 /// Lines that may wait for the slowest subscriber.
 const LINES_MAX: usize = 1024;

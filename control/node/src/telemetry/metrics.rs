@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::timings::Timings;
+use callboard_common::responses::datacenters::DatacenterReport;
 use callboard_proto::prometheus::Page;
 use http::Response;
 
@@ -16,7 +17,6 @@ use super::naming::Naming;
 use super::operations::{OPERATIONS, operation};
 use super::server_metrics::ServerMetrics;
 use super::xds::XdsMetrics;
-use crate::datacenters::report::DatacenterReport;
 use crate::dns::DnsCounters;
 use crate::gauge::{Gauge, GaugeGuard};
 

@@ -21,5 +21,5 @@ pub use follow::follow;
 pub use metrics::Telemetry;
 pub use naming::Naming;
 pub use push::{Receiver, push};
-pub use rejections::{Rejection, RejectionGuard, RejectionReport, Rejections};
+pub use rejections::{RejectionGuard, Rejections};
 pub use releases::add_releases;

@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use callboard_cluster::acl::Access;
+use callboard_diagnosis::traffic::{CallProblem, PrecedingChange};
 use callboard_proto::ServiceName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::instance::STARTED_META;
 use callboard_registry::{Registry, Subject};
 
-use super::problem::{CallProblem, PrecedingChange};
 use super::verdict_checks::is_critical;
 use crate::change_log::{Change, ChangeLog, RowFilter, RowKind};
 

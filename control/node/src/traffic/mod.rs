@@ -1,76 +1,8 @@
-//! Which services call each other, according to the summaries that SDKs and sidecars send.
-//!
-//! The leader keeps the last summary of each process in memory, a history of five minutes, a
-//! timeline of the last hour for charts, and samples of failed and slow calls. Only its verdicts on
-//! instances go through the log: a new leader knows the present after one round of summaries.
-//!
-//! A *summary* has the calls of one process in one period, in one *row* for each service. A
-//! *verdict* is the leader's decision that all callers should avoid an instance.
-//!
-//! | Step | Files |
-//! | --- | --- |
-//! | A summary arrives | `validate` and `arrival`, then `collector`; `refusals` if its token may not report |
-//! | Calls that both sides report are counted once | `ledger` |
-//! | It is kept | `table` (the last one), `history` with its `series`, `timeline`, `samples`, `processes` |
-//! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
-//! | It is judged for operators | `symptom` finds an `episode` by `thresholds`, `diagnosis` its cause; `explain`, `changes` and `problem` tell it |
-//! | It is judged for callers | `verdict`, `verdict_checks` |
-//! | A release asks | `neighborhood` |
+//! Joins `callboard_diagnosis::traffic` to the registry: finds the change before a problem, and
+//! publishes the verdicts on instances.
 
-mod arrival;
 mod changes;
-mod clocks;
-mod collector;
-#[cfg(test)]
-mod collector_tests;
-mod counts;
-mod diagnosis;
-#[cfg(test)]
-mod diagnosis_tests;
-mod edges;
-mod episode;
-mod explain;
-mod histogram;
-mod history;
-mod ledger;
-mod neighborhood;
-mod problem;
-mod processes;
-mod refusals;
-mod report;
-mod routes;
-mod rows;
-mod samples;
-mod series;
-mod sums;
-mod symptom;
-mod table;
-mod tally;
-#[cfg(test)]
-mod tests;
-pub mod thresholds;
-mod timeline;
-mod timeline_report;
-mod validate;
-mod verdict;
 mod verdict_checks;
 
-pub use arrival::name_statuses;
 pub use changes::{preceding_change, stays_up};
-pub use clocks::ReportedClock;
-pub use collector::Traffic;
-pub use edges::ReportedEdge;
-pub use neighborhood::{Flow, FlowName, Outcomes, Relation};
-pub use problem::{CallProblem, PrecedingChange, cause_words};
-pub use processes::{ServiceCrashes, WatchedProcess};
-pub use refusals::RefusedReporter;
-pub use report::{Selection, TrafficReport, report};
-pub use routes::RouteFigures;
-pub use samples::{CallSelection, SampledCall, SampledCalls, ServiceSamples};
-pub use sums::{ConnectionFigures, Figures};
-pub use symptom::Symptom;
-pub use table::TrafficTable;
-pub use timeline::Window;
-pub use timeline_report::TimelineReport;
-pub use validate::validate;
 pub use verdict_checks::{is_critical, publish_verdicts};

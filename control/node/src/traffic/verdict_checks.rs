@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::{Cluster, LeaderTerm};
+use callboard_diagnosis::traffic::{Candidates, InstanceKey, Traffic, Verdicts};
 use callboard_proto::check::{CALLERS_VERDICT, CheckOwner};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
@@ -18,9 +19,6 @@ use callboard_registry::{
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
-
-use super::collector::Traffic;
-use super::verdict::{Candidates, InstanceKey, Verdicts};
 
 /// How often the summaries are judged within their interval.
 const ROUNDS_PER_INTERVAL: u32 = 10;

@@ -1,10 +1,10 @@
 //! A watch as the configuration defines it.
 
 use callboard_cluster::acl::Secret;
+use callboard_common::target::Target;
+use callboard_common::watch::Type;
 
 use super::handler::Handler;
-use super::query::Type;
-use crate::api_shared::target::Target;
 
 /// A watch of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use callboard::check::{Context, probe};
+use callboard_common::child_process::{self, ChildProcess, ProgramError};
+use callboard_common::text::printable::one_line;
+use callboard_common::watch::Found;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::meta::INDEX;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds};
 use tokio_util::sync::CancellationToken;
-
-use super::query::Found;
-use crate::host::child_process::{self, ChildProcess, ProgramError};
-use crate::text::printable::one_line;
 
 /// How much of a handler's output is logged, in bytes.
 const OUTPUT_MAX: usize = 4096;

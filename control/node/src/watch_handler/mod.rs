@@ -1,16 +1,8 @@
-//! Watches that run a handler for each change: the key `watches` of the configuration, and the
-//! command `watch`.
-//!
-//! Both use `query`, the blocking query of each type, and `progress`, which decides what counts as
-//! a change. `handler` runs the programs and sends the HTTP requests of the watches in the
-//! configuration.
+//! The watches of the configuration, each of which runs a program or sends an HTTP request for
+//! every change. `callboard_common::watch` has their queries.
 
 mod definition;
 mod handler;
-mod progress;
-mod query;
 
 pub use definition::WatchDefinition;
 pub use handler::{Handler, HandlerError};
-pub use progress::{Progress, ROUND_MIN, pause};
-pub use query::{Found, Query, QueryError, Type};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard_node::traffic::{Flow, FlowName, Outcomes, Relation};
+use callboard_diagnosis::traffic::{Flow, FlowName, Outcomes, Relation};
 
 use crate::evidence::BASELINE_CALLS;
 

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use callboard_node::traffic::thresholds::{QUICK_MS, SLOWER, SLOWER_MS, is_named_route};
-use callboard_node::traffic::{Flow, FlowName, Outcomes, Relation};
+use callboard_diagnosis::traffic::thresholds::{QUICK_MS, SLOWER, SLOWER_MS, is_named_route};
+use callboard_diagnosis::traffic::{Flow, FlowName, Outcomes, Relation};
 
 use super::baseline::Before;
 use crate::evidence::{BASELINE_CALLS, Times, WINDOW};

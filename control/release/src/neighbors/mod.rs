@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use baseline::{Baseline, Before};
 pub(crate) use blame::Blame;
 use blame::{blame, is_new_slower};
-use callboard_node::traffic::{Flow, FlowName, Relation};
+use callboard_diagnosis::traffic::{Flow, FlowName, Relation};
 use harm::{Gauge, steps_since};
 pub(crate) use harm::{Harm, Symptom};
 

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use callboard_node::traffic::{Flow, FlowName, Outcomes, Relation};
+use callboard_diagnosis::traffic::{Flow, FlowName, Outcomes, Relation};
 use callboard_proto::api::traffic::{
     EjectionCause, EndpointCalls, FailureCount, RouteCalls, RouteTimes, ServiceCalls,
 };

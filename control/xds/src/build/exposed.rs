@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use callboard_node::connect::envoy::ProxySettings;
+use callboard_common::envoy::ProxySettings;
 
 use super::input::Resource;
 use super::proxy::{HTTP, application, to_application};

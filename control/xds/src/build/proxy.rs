@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use callboard_node::connect::envoy::ProxySettings;
+use callboard_common::envoy::ProxySettings;
 use callboard_proto::config_entry::Action;
 use callboard_proto::enforce::{Decision, EscapedSlashes, IncomingHttp, Underscores};
 use callboard_proto::intention::ANY;

@@ -1,6 +1,6 @@
 //! Routes: the router and the splitters of a chain.
 
-use callboard_node::catalog::grpc_rules::{GRPC_RETRIES, GRPC_RETRY_COUNT, can_be_grpc};
+use callboard_common::grpc_rules::{GRPC_RETRIES, GRPC_RETRY_COUNT, can_be_grpc};
 use callboard_node::catalog::header_value::for_envoy;
 use callboard_proto::api::discovery_chain::{ResolverNode, RouteNode, SplitNode};
 use callboard_proto::config_entry::{

@@ -1,7 +1,7 @@
 //! Mutual TLS of an Envoy in the mesh. Listeners and clusters only name the certificate and the
 //! roots, which are resources of their own (SDS), so that replacing them closes no connection.
 
-use callboard_node::connect::envoy::TlsLimits;
+use callboard_common::envoy::TlsLimits;
 
 use super::input::Resource;
 use crate::message::{

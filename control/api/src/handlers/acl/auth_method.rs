@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use callboard_cluster::acl::Access;
 use callboard_cluster::acl::login;
+use callboard_common::kubernetes::Kubernetes;
 use callboard_node::login::jwks;
-use callboard_node::login::kubernetes::Kubernetes;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow};
 use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_cluster::acl::{Secret, login, now};
-use callboard_node::login::kubernetes::Kubernetes;
+use callboard_common::kubernetes::Kubernetes;
 use callboard_proto::api::acl::{LoginRequest, Token};
 use callboard_proto::text::clip;
 use callboard_registry::{AclCommand, Command};

@@ -1,7 +1,7 @@
 //! `/v1/agent/dns/…`: the node queries its own DNS port, which `doctor` on another host cannot
 //! reach on loopback.
 
-use callboard_node::dns::probe::{Reply, ask};
+use callboard_common::dns_probe::{Reply, ask};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::text::clip;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::NodeName;
 use callboard_registry::{InstanceRow, Registry};
 

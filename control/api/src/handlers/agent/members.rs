@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard_cluster::identity::VERSION;
 use callboard_cluster::{Error, Left, MemberInfo, MemberRole, MemberStatus};
+use callboard_common::consul::VERSION;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::Members;

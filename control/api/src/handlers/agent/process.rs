@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use callboard_cluster::commit;
-use callboard_cluster::identity::VERSION;
+use callboard_common::commit;
+use callboard_common::consul::VERSION;
 use callboard_node::host;
 use callboard_node::telemetry::log_stream::{Received, SUBSCRIBERS_MAX};
 use callboard_proto::acl::{Level, Resource};

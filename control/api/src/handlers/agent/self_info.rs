@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use callboard_cluster::MemberStatus;
-use callboard_cluster::commit;
-use callboard_cluster::identity::VERSION;
+use callboard_common::commit;
+use callboard_common::consul::VERSION;
 use callboard_proto::acl::Level;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::check_type::CheckType;

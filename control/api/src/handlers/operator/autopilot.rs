@@ -1,6 +1,6 @@
 //! `/v1/operator/autopilot/…`: settings of autopilot, and the health of the servers.
 
-use callboard_cluster::identity::VERSION;
+use callboard_common::consul::VERSION;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::operator::{
     AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState,

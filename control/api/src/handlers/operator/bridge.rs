@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_common::responses::bridge::BridgeReport;
 use callboard_migrate::bridge::{Errand, run_errand};
-use callboard_node::api_shared::bridge::BridgeReport;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::{Consistency, ReadOptions};
 use callboard_registry::{BridgeRow, Command, Outcome, Registry, Topic};
@@ -69,7 +69,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn report(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.view(&call.read_options()?).await?;
-    Ok(json(&BridgeReport::of(&view.registry), call.pretty()))
+    Ok(json(&report_of(&view.registry), call.pretty()))
 }
 
 fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
@@ -127,4 +127,22 @@ async fn errand(call: &mut Call<'_>) -> Result<Response, Failure> {
             .await
             .map_err(|error| Failure::Refused(format!("the step was interrupted: {error}")))?;
     Ok(json(&done, call.pretty()))
+}
+
+/// Describes the move of a registry.
+fn report_of(registry: &callboard_registry::Registry) -> BridgeReport {
+    let board = registry.bridge_board();
+    // Imported keys are the user's data.
+    if board.is_in_keys && registry.own_move_index().is_none() {
+        return BridgeReport::default();
+    }
+
+    let leader = board.state.as_ref().and_then(|state| state.phase.leader());
+    BridgeReport {
+        moving: board.is_connected(),
+        leader: leader.map(|side| side.to_string()).unwrap_or_default(),
+        active: board.active.is_some(),
+        restored: board.is_restored,
+        in_keys: board.is_in_keys,
+    }
 }

@@ -1,7 +1,8 @@
 //! `/v1/operator/datacenters…`: the state of links, and the choice of the primary.
 
-use callboard_node::datacenters::replication::{ChangeError, Promotion};
-use callboard_node::datacenters::report::{DatacenterReport, report};
+use callboard_common::responses::datacenters::{DatacenterReport, Promotion};
+use callboard_node::datacenters::replication::ChangeError;
+use callboard_node::datacenters::report::report;
 use callboard_proto::acl::{Level, Resource};
 
 use crate::request::call::Call;

@@ -1,7 +1,8 @@
 //! `/v1/operator/snapshots`: the state of the leader's scheduled snapshots.
 
-use callboard_node::scheduled_snapshots::SnapshotReport;
 use callboard_proto::acl::{Level, Resource};
+
+use callboard_common::responses::snapshots::SnapshotReport;
 
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_common::consul::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_registry::{Registry, Topic};
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
 //! Judges what the token may do, and whether DNS responds.
 
-use callboard_node::problems::Report;
 use callboard_proto::api::acl::parse_timestamp;
+
+use callboard_diagnosis::problems::Report;
 
 use crate::doctor::dns::Reply;
 use crate::doctor::finding::{Findings, Part};

@@ -1,6 +1,6 @@
 //! Judges the calls that SDKs and sidecars report.
 
-use callboard_node::problems::{Area, Calls, Report, Severity};
+use callboard_diagnosis::problems::{Area, Calls, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
 use crate::traffic_text::{HOW_TO_REPORT, unreported, young_history};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_node::datacenters::report::LinkState;
-use callboard_node::problems::{Area, Kind, Member, Problem, Report, Severity};
+use callboard_common::responses::datacenters::LinkState;
+use callboard_diagnosis::problems::{Area, Kind, Member, Problem, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::ServerFacts;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
-use callboard_node::problems::{Conditions, InstanceState, missing_heartbeats};
+use callboard_diagnosis::problems::{Conditions, InstanceState, missing_heartbeats};
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::AggregatedStatus;

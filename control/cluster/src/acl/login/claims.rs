@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use callboard_common::kubernetes::ServiceAccount;
 use callboard_proto::filter::{Field, Fields, Keyed, Kind, Schema, Value};
 use callboard_proto::text::Text;
 use serde_json::{Map, Value as Json};
@@ -13,19 +14,6 @@ pub struct Claims {
     list: Named<Vec<Text>>,
     service_account: Named<String>,
     pod: Named<String>,
-}
-
-/// The owner of a token of Kubernetes.
-#[derive(Debug)]
-pub struct ServiceAccount {
-    /// Its namespace.
-    pub namespace: String,
-    /// Its name.
-    pub name: String,
-    /// Its id.
-    pub uid: String,
-    /// The pod that the token was made for.
-    pub pod: Option<String>,
 }
 
 impl From<ServiceAccount> for Claims {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use callboard_common::tls::Certificate;
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::duration::GoDuration;
 use jsonwebtoken::errors::ErrorKind;
@@ -14,7 +15,6 @@ use super::claims::{Claims, mapped};
 use super::error::LoginError;
 use super::keys::PublicKeys;
 use super::signature;
-use crate::tls::Certificate;
 
 /// The maximum number of public keys of one auth method.
 const KEYS_MAX: usize = 16;

@@ -16,7 +16,7 @@ mod tests;
 mod token;
 mod variables;
 
-pub use claims::{Claims, ServiceAccount};
+pub use claims::Claims;
 pub use error::LoginError;
 pub use jwt::{JwksUrl, JwtMethod, PROOF_MAX};
 pub use keys::PublicKeys;

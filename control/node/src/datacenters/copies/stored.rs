@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use callboard_cluster::private_files;
+use callboard_common::private_files;
 use callboard_proto::ServiceName;
 use callboard_registry::service_copy::CopiedRow;
 use serde::{Deserialize, Serialize};

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use callboard_common::responses::datacenters::RestoreEffect;
 use callboard_registry::{
     Command, Fact, FactKey, Federate, Federation, GlobalKey, RISING_INDEX_COMMANDS, Registry,
 };
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::difference::{Difference, Hashes, bucket, differing, hashes};
@@ -16,18 +15,6 @@ use super::message::FactsResponse;
 
 /// How many facts one request offers to the primary.
 const FACTS_PER_REQUEST: usize = 1000;
-
-/// What the restore of a snapshot would do to the entries that datacenters share.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct RestoreEffect {
-    /// The global entries that this datacenter would lose, or get back in an older form.
-    pub lost: Vec<String>,
-    /// The secondaries that would keep them, and stop replicating.
-    pub kept_in: Vec<String>,
-    /// The deletions and denials that stay in effect, although the snapshot is older.
-    pub still_revoked: Vec<String>,
-}
 
 pub(super) fn fact_hashes(federation: &Federation) -> Hashes {
     hashes(federation.facts.iter().map(|entry| (entry.0, entry)))

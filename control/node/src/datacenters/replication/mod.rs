@@ -20,6 +20,4 @@ mod promotion;
 mod secondary;
 
 pub use error::{ChangeError, UnfitDatacenter};
-pub use facts::RestoreEffect;
 pub use handle::{Replication, ReplicationStatus};
-pub use promotion::Promotion;

@@ -2,28 +2,19 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use callboard_common::responses::datacenters::Promotion;
+use callboard_common::text::timestamp::rfc3339;
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{FactKey, PrimaryRow, Replicate};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::error::{ChangeError, UnfitDatacenter};
 use super::handle::{Replication, new_federation};
 use super::message::Purpose;
 use super::secondary::OwnEntries;
-use crate::text::timestamp::rfc3339;
 
 /// How long a link that was refused may take to come up.
 const LINK_WAIT: Duration = Duration::from_secs(5);
-
-/// How a promotion went.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct Promotion {
-    /// Why the former primary did not hand over; null unless the promotion had to be forced.
-    pub handover_error: Option<String>,
-}
 
 impl Replication {
     /// Makes this datacenter a secondary of `primary`, and waits for the link to it. If that is

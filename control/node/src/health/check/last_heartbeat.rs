@@ -6,7 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use callboard_cluster::{Cluster, private_files};
+use callboard_cluster::Cluster;
+use callboard_common::private_files;
 use tokio::sync::Notify;
 use tracing::warn;
 

@@ -13,6 +13,7 @@ use callboard::check::Context;
 use callboard::check::schedule::Reap;
 use callboard_cluster::ttl_timers::sleep_until;
 use callboard_cluster::{Cluster, Error, LeaderTerm};
+use callboard_common::child_process::TOKEN_VARIABLES;
 use callboard_consensus::{Peer, Status};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::check::SERF_HEALTH;
@@ -33,7 +34,6 @@ use super::key::{Key, key_of, ttl_of};
 use super::last_heartbeat;
 use super::owner::Owners;
 use super::probing::{ProbeTask, VERDICTS_MAX};
-use crate::host::child_process::TOKEN_VARIABLES;
 
 /// How often a server looks whether it must take over the checks of one that is cut off.
 const CUT_OFF_LOOK: Duration = Duration::from_secs(2);

@@ -1,0 +1,185 @@
+//! A node's view of its cluster. The public API shows all of it, so any node can be asked.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime};
+
+use callboard_common::responses::bridge::BridgeReport;
+use callboard_common::responses::datacenters::DatacenterReport;
+use callboard_common::responses::quorum::Quorum;
+use callboard_common::responses::snapshots::SnapshotReport;
+use callboard_common::responses::xds::RejectionReport;
+use callboard_common::target::Target;
+use callboard_common::tls::Certificate;
+use callboard_proto::api::connect::CaRoots;
+use callboard_proto::api::operator::AutopilotHealth;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::catalog::CatalogHealth;
+use super::member::Member;
+use super::read_quorum::read_quorum;
+use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
+use super::{calls, datacenters, releases};
+use crate::traffic::TrafficReport;
+
+/// How long an election may take. One that ends within this time is no problem.
+const ELECTION: Duration = Duration::from_secs(4);
+const ELECTION_POLL: Duration = Duration::from_millis(400);
+
+/// Everything that a report is made from.
+#[derive(Debug)]
+pub struct Facts {
+    /// The time, in seconds since 1970.
+    pub(super) now: i64,
+    /// The settings of the contacted node.
+    pub(super) node: ReadResult<NodeSettings>,
+    /// The leader's address; empty if there is none.
+    pub(super) leader: ReadResult<String>,
+    /// The voters, and which of them respond.
+    pub(super) quorum: ReadResult<Quorum>,
+    pub(super) members: ReadResult<Vec<Member>>,
+    /// The leader's view of the servers.
+    pub(super) servers: ReadResult<AutopilotHealth>,
+    /// The checks and services.
+    pub catalog: CatalogHealth,
+    /// The services without a usable instance whose calls the rules lead to another one.
+    pub(super) served_elsewhere: BTreeSet<String>,
+    /// The calls between services; none without a leader that collects them.
+    pub(super) traffic: Option<ReadResult<TrafficReport>>,
+    /// The datacenters; none if there is only one.
+    pub(super) datacenters: Option<ReadResult<Vec<DatacenterReport>>>,
+    /// The leader's scheduled snapshots; none without a leader that reports them.
+    pub(super) snapshots: Option<ReadResult<SnapshotReport>>,
+    /// What xDS clients have rejected; none if the node does not report it.
+    pub(super) rejections: Option<ReadResult<RejectionReport>>,
+    /// The releases of services; none without a leader that runs them.
+    pub(super) releases: Option<ReadResult<Vec<releases::Release>>>,
+    /// The move from Consul; none without a leader, or if the node does not report it.
+    pub(super) bridge: Option<ReadResult<BridgeReport>>,
+    /// The roots of the service mesh.
+    pub(super) roots: ReadResult<CaRoots>,
+    /// The certificates that the contacted node presents, by address. Only a caller over the
+    /// network adds them.
+    pub certificates: Vec<(String, Result<Certificate, String>)>,
+}
+
+/// The part of `/v1/agent/self` that the judge needs. A node may lack any of it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NodeSettings {
+    pub(super) config: NodeNames,
+    pub(super) debug_config: Option<DebugConfig>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NodeNames {
+    pub(super) node_name: String,
+    pub(super) datacenter: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct DebugConfig {
+    /// Only whether it is set matters.
+    pub(super) snapshot_directory: Option<IgnoredAny>,
+}
+
+impl NodeSettings {
+    pub(super) fn has_snapshot_directory(&self) -> bool {
+        let config = self.debug_config.as_ref();
+        config.is_some_and(|config| config.snapshot_directory.is_some())
+    }
+}
+
+/// Reads from a node's API the state of the cluster in which the status report looks for problems.
+/// `catalog` is the health of the services, if the caller has already read it from a registry.
+///
+/// # Errors
+/// If the node cannot be reached.
+pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Result<Facts, S::Error> {
+    // This request goes first and alone, so that an unreachable node causes only one error.
+    let leader = leader_after_election(api).await?;
+    let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
+
+    // The three groups are read at once.
+    let of_node = async {
+        tokio::try_join!(
+            api.look(Target::new("/v1/agent/self")),
+            read_quorum(api),
+            api.look(Target::new("/v1/agent/members")),
+            api.look_if_known(Target::new("/v1/xds/rejections")),
+            datacenters::read(api),
+        )
+    };
+    let catalog = async {
+        match catalog {
+            Some(catalog) => Ok(catalog),
+            None => CatalogHealth::fetch(api).await,
+        }
+    };
+    // These are skipped without a leader, because a node waits for seconds before it says so.
+    let of_leader = async {
+        if !has_leader {
+            return Ok((no_leader(), no_leader(), None, None, None));
+        }
+        tokio::try_join!(
+            api.look(Target::new("/v1/operator/autopilot/health")),
+            api.look(Target::new("/v1/connect/ca/roots")),
+            calls::read(api, CONCURRENT_REQUESTS),
+            api.look_if_known(Target::new("/v1/operator/snapshots")),
+            api.look_if_known(Target::new("/v1/operator/bridge")),
+        )
+    };
+    let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
+    let (node, quorum, members, rejections, datacenters) = of_node;
+    let (servers, roots, traffic, snapshots, bridge) = of_leader;
+
+    // The remaining reads depend on the results of those above.
+    let releases = if has_leader {
+        releases::read(api, datacenters.as_ref()).await?
+    } else {
+        None
+    };
+    let served_elsewhere = catalog.served_elsewhere(api).await?;
+
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs();
+    let now = i64::try_from(now).unwrap_or(i64::MAX);
+    Ok(Facts {
+        now,
+        node,
+        leader,
+        quorum,
+        members,
+        servers,
+        catalog,
+        served_elsewhere,
+        traffic,
+        datacenters,
+        roots,
+        snapshots,
+        rejections,
+        releases,
+        bridge,
+        certificates: Vec::new(),
+    })
+}
+
+/// Reads the leader's address, after waiting for an election if there is none.
+async fn leader_after_election<S: Source>(api: &S) -> Result<ReadResult<String>, S::Error> {
+    let begun = Instant::now();
+    loop {
+        let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
+        if !leader.value().is_some_and(String::is_empty) || begun.elapsed() >= ELECTION {
+            return Ok(leader);
+        }
+        tokio::time::sleep(ELECTION_POLL).await;
+    }
+}
+
+fn no_leader<T>() -> ReadResult<T> {
+    ReadResult::Failed("there is no leader".to_owned())
+}
