@@ -33,12 +33,12 @@
 pub mod command_line {}
 
 pub mod cli;
+mod compat;
 pub mod config;
 pub mod error;
 #[cfg(test)]
 mod generated_page;
 pub mod server;
-pub mod snapshot;
 
 pub use callboard_api::console;
 #[doc(inline)]

@@ -31,6 +31,7 @@ pub mod check;
 #[doc(hidden)]
 pub mod check_type;
 pub mod clock;
+mod compat;
 #[doc(hidden)]
 pub mod condition;
 mod config_api;

@@ -60,7 +60,7 @@ pub use self::{ejection::EjectionState, probe_pool::ProbePool};
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "re-exports the names of earlier releases")]
-pub use crate::deprecated::endpoint::*;
+pub use crate::compat::endpoint::*;
 
 /// The state of an instance's worst check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

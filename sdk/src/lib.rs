@@ -87,7 +87,7 @@ pub mod tower;
 pub mod watch;
 
 mod app_variable;
-mod deprecated;
+mod compat;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod journal;
@@ -159,7 +159,7 @@ pub mod connect {
 /// HTTP: the requests and responses of [`ServiceClient`], the settings of connections, and TLS.
 pub mod http {
     #[doc(hidden)]
-    pub use crate::deprecated::http::*;
+    pub use crate::compat::http::*;
     #[cfg(feature = "tls")]
     pub use crate::net::Tls;
     pub use crate::net::{

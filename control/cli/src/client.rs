@@ -13,7 +13,7 @@ use callboard::Client;
 use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
 use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
-use callboard_proto::bridge::Connection;
+use callboard_proto::bridge::{BRIDGE, Connection, FORWARDED};
 use clap::Args;
 use http::{Method, StatusCode};
 use serde::Deserialize;
@@ -401,6 +401,16 @@ impl Api {
             ));
         }
         Ok(answer)
+    }
+
+    /// Whether Consul responds to the requests for keys that this cluster gets.
+    ///
+    /// # Errors
+    /// When there is no response.
+    pub async fn forwards_to_consul(&self) -> Result<bool, Failure> {
+        let target = Target::of("/v1/kv/", BRIDGE);
+        let answer = self.ask(Method::GET, target, "", TIMEOUT).await?;
+        Ok(answer.header(FORWARDED).is_some())
     }
 
     /// Sends a GET request; any status but 2xx is an error.

@@ -30,18 +30,18 @@
 //! 2. `document` compares the two, and `import` decides what to write.
 //! 3. `write` applies the differences, and `keys` those of keys.
 //! 4. `import` reads the target again to find what it has changed, and notes the copied rights in
-//!    the `ledger`. That is stored in the `row` of the move, or `in_keys` by an earlier release.
+//!    the `ledger`. That is stored in the `row` of the move, or in keys (`compat`) by an earlier release.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 
 mod access;
 pub mod bridge;
+mod compat;
 mod defaults;
 mod document;
 mod error;
 mod hosts;
 mod import;
-mod in_keys;
 mod intentions;
 mod json;
 mod keys;

@@ -9,7 +9,7 @@ use callboard::http::{Address, ApiResponse};
 use callboard_common::target::Target;
 use callboard_proto::api::meta::INDEX;
 use callboard_proto::api::txn::TxnShown;
-use callboard_proto::bridge::{BRIDGE, FORWARDED, PARAMETER, Side};
+use callboard_proto::bridge::{PARAMETER, Side};
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -270,18 +270,6 @@ impl Remote {
             .await?
             .status
             .is_success())
-    }
-
-    /// Whether Consul responds to the requests for keys that this cluster gets.
-    ///
-    /// # Errors
-    /// When there is no response.
-    pub async fn forwards_to_consul(&self) -> Result<bool, Error> {
-        Ok(self
-            .ask(Method::GET, Target::of("/v1/kv/", BRIDGE), "")
-            .await?
-            .header(FORWARDED)
-            .is_some())
     }
 }
 

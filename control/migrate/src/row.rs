@@ -9,8 +9,8 @@ use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::compat;
 use crate::error::Error;
-use crate::in_keys;
 use crate::remote::{Remote, decode, found, index_of};
 
 /// How long a blocking query for the board waits.
@@ -38,7 +38,7 @@ impl Form {
     pub(crate) async fn until_idle(self, own: &Remote) -> Result<(), Error> {
         match self {
             Form::Row => until(own, |board| board.active.is_none().then_some(())).await,
-            Form::Keys => in_keys::until_idle(own).await,
+            Form::Keys => compat::until_idle(own).await,
         }
     }
 
@@ -50,7 +50,7 @@ impl Form {
         request: &BridgeRequest,
     ) -> Result<Result<String, String>, Error> {
         if self == Form::Keys {
-            return in_keys::ask(own, session, request).await;
+            return compat::ask(own, session, request).await;
         }
 
         let ask = BridgeCommand::Ask {
@@ -65,7 +65,7 @@ impl Form {
     pub(crate) async fn ledger(self, own: &Remote) -> Result<BTreeMap<String, LedgerPage>, Error> {
         match self {
             Form::Row => part(own, "ledger").await,
-            Form::Keys => in_keys::ledger(own).await,
+            Form::Keys => compat::ledger(own).await,
         }
     }
 
@@ -77,7 +77,7 @@ impl Form {
     ) -> Result<(), Error> {
         match self {
             Form::Row => change(own, BridgeCommand::PutPage(name, page.clone())).await,
-            Form::Keys => in_keys::put_page(own, &name, page).await,
+            Form::Keys => compat::put_page(own, &name, page).await,
         }
     }
 }
@@ -90,7 +90,7 @@ fn target(part: &str) -> Target {
 pub(crate) async fn board(own: &Remote) -> Result<BridgeBoard, Error> {
     match found(DOING, own.ask(Method::GET, target("board"), "").await?)? {
         Some(board) => Ok(board),
-        None => in_keys::board(own).await,
+        None => compat::board(own).await,
     }
 }
 

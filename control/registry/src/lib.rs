@@ -30,6 +30,7 @@
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
 //! | `release`, `bridge` | guarded releases of services; a move from Consul |
+//! | `compat` | a move as an earlier release has stored it |
 //! | `global`, `federation`, [`service_copy`] | what datacenters share |
 //! | `excerpt`, `excerpt_changes` | the rows that a client agent gets |
 //! | `checkpoint`, [`snapshot`], `restore` | the whole state as bytes, as an archive, and back |
@@ -52,6 +53,7 @@ mod bridge;
 mod catalog;
 mod checkpoint;
 mod command;
+mod compat;
 mod config_entry;
 mod connect;
 mod coordinate;

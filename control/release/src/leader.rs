@@ -12,11 +12,11 @@ use callboard_proto::api::traffic::{ComparedService, TrafficSummary};
 use callboard_registry::{Author, Command, Registry, ReleaseCommand};
 use tracing::{info, warn};
 
+use crate::compat;
 use crate::course::{Next, next};
 use crate::error::Error;
 use crate::release::{Release, ReleaseState, following};
 use crate::request::{Action, act, completed};
-use crate::upgrade;
 use crate::watch::{Watches, now_ms};
 
 /// How long a request waits to learn that all servers can store releases.
@@ -49,7 +49,7 @@ impl Releases {
         let registry = self.cluster.registry();
         let in_effect = registry.releases().filter(|release| release.in_effect);
         let mut names: BTreeSet<_> = in_effect.map(|release| release.service.folded()).collect();
-        names.extend(upgrade::in_resolvers(&registry).map(|release| release.service.folded()));
+        names.extend(compat::in_resolvers(&registry).map(|release| release.service.folded()));
         names.iter().map(ToString::to_string).collect()
     }
 
@@ -72,7 +72,7 @@ impl Releases {
     #[must_use]
     pub fn report(&self, service: &str, id: Option<u64>) -> Option<ReleaseReport> {
         let registry = self.cluster.registry();
-        let releases = upgrade::releases_of(&registry, service);
+        let releases = compat::releases_of(&registry, service);
         let release = releases
             .iter()
             .rfind(|release| id.is_none_or(|id| release.id == id))?;
@@ -201,7 +201,7 @@ impl Releases {
     /// Returns the leader's registry, in which the resolver of the service holds no release.
     async fn upgraded(&self, term: &LeaderTerm, service: &str) -> Result<Arc<Registry>, Error> {
         let registry = self.cluster.query(Consistency::Leader).await?.registry;
-        let Some(commands) = upgrade::commands(&registry, service) else {
+        let Some(commands) = compat::commands(&registry, service) else {
             return Ok(registry);
         };
 

@@ -29,6 +29,7 @@
 
 mod begin;
 mod changed_routes;
+mod compat;
 mod course;
 mod crashes;
 mod error;
@@ -56,7 +57,6 @@ mod summary;
 mod testing;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 mod watch;
 
 pub use changed_routes::ChangedRoutes;

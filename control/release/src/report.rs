@@ -8,6 +8,7 @@ use callboard_common::responses::release::{
 use callboard_common::text::timestamp::rfc3339;
 use callboard_registry::{Decision, Figures, Registry, Tally};
 
+use crate::compat;
 use crate::course::{Next, figures, next};
 use crate::fleet::Group;
 use crate::judge::{Judgment, judge};
@@ -15,7 +16,6 @@ use crate::notes::notes;
 use crate::pace::{estimate, least_time};
 use crate::plan::deadline;
 use crate::release::{Release, ReleaseState};
-use crate::upgrade;
 use crate::watch::ReleaseWatch;
 
 /// Describes a release for an operator: its state, what it waits for, and the calls and
@@ -111,7 +111,7 @@ fn version_figures(group: &Group, tally: Tally) -> VersionFigures {
 
 fn earlier(registry: &Registry, release: &Release) -> Vec<ReleaseDecision> {
     let mut earlier = Vec::new();
-    let rows = upgrade::releases_of(registry, release.service.as_str());
+    let rows = compat::releases_of(registry, release.service.as_str());
     for row in rows.iter().filter(|row| row.id <= release.id) {
         let last = (row.id < release.id).then(|| row.decision());
         let decisions = row.earlier.iter().cloned().chain(last);

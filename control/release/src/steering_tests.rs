@@ -8,11 +8,11 @@ use callboard_registry::{Author, Command, Outcome};
 use callboard_registry::{ChangedTopics, GlobalKey, PrimaryRow, Registry, Replicate};
 use serde_json::{Value, json};
 
+use crate::compat;
 use crate::plan::ReleasePlan;
 use crate::release::ReleaseState::{Aborted, Held, Prepared, Promoted, Running};
 use crate::request::{Action, act};
 use crate::testing::{Web, configuration, plan, registration, start};
-use crate::upgrade;
 
 /// With version 2 at 10 %.
 fn running() -> Web {
@@ -266,13 +266,13 @@ fn a_release_in_a_resolver_moves_into_a_row() {
         let splits = json!({"Splits": [{"Weight": 100, "ServiceSubset": "release-old"}]});
         web.apply(configuration("splitter", splits));
 
-        for command in upgrade::commands(&web.0, "web").unwrap() {
+        for command in compat::commands(&web.0, "web").unwrap() {
             web.apply(command);
         }
         assert_eq!(stored(&web.0), before);
         assert_eq!((web.release().id, web.release().state), (7, state));
         assert!(web.share_of("2").abs_diff(percent) <= 1);
-        assert!(upgrade::commands(&web.0, "web").is_none());
+        assert!(compat::commands(&web.0, "web").is_none());
     }
 }
 
@@ -300,8 +300,8 @@ fn the_decisions_in_the_history_of_a_resolver_move_with_their_times() {
         web.apply(configuration("resolver", resolver).by(Some(author.into())));
     }
 
-    let unmoved = upgrade::releases_of(&web.0, "web");
-    for command in upgrade::commands(&web.0, "web").unwrap() {
+    let unmoved = compat::releases_of(&web.0, "web");
+    for command in compat::commands(&web.0, "web").unwrap() {
         web.apply(command);
     }
     assert_eq!(web.0.releases_of("web"), unmoved);

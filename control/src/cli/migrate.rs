@@ -51,7 +51,8 @@ pub(crate) struct Export {
 
 /// Runs `import`: copies a running Consul, or a document of `export`, into this cluster.
 pub(crate) async fn import(import: Import) -> CommandResult {
-    let target = remote(import.client.api()?.current());
+    let api = import.client.api()?.current();
+    let target = remote(api.clone());
     let source = match (import.source.as_str(), &import.from.from) {
         ("consul", _) => Source::Cluster(remote(import.from.api("import consul")?)),
         (_, Some(_)) => {
@@ -71,7 +72,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         }
     };
 
-    if !import.dry_run && target.forwards_to_consul().await.map_err(failure)? {
+    if !import.dry_run && api.forwards_to_consul().await? {
         return Err(Failure::new(
             Kind::Conflict,
             "a move is under way, so the import would write to Consul",

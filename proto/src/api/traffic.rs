@@ -3,19 +3,17 @@
 //! A field that is added later needs a default, because processes and nodes are upgraded
 //! separately.
 
-mod failure_log;
 mod failures;
 pub mod latencies;
 mod process;
 mod route;
 
-#[allow(deprecated, reason = "re-exports the item of an earlier release")]
-pub use failure_log::FailureLog;
 pub use failures::{FAILURES_MAX, FailureCount};
 pub use process::{ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::failure_log::*;
 use crate::json::null_as_empty;
 
 /// The time between two summaries of a process, unless the node asks for more, in milliseconds.

@@ -18,6 +18,7 @@ use super::{
     ConfigEntry, EntryKind, HeaderModifiers, HttpMatch, Route, RouteMatch, ServiceDefaults,
     ServiceResolver, ServiceRouter, ServiceSplitter, Split,
 };
+pub use crate::compat::compile::*;
 use crate::duration::GoDuration;
 use crate::text::non_empty_or;
 
@@ -38,10 +39,6 @@ pub struct CompileRequest<'a> {
     /// The overrides requested by the caller.
     pub request: &'a ChainRequest,
 }
-
-/// The former name of [`CompileRequest`].
-#[deprecated(since = "0.7.0", note = "renamed to `CompileRequest`")]
-pub type Asked<'a> = CompileRequest<'a>;
 
 /// Compiles the config entries of a service to the response of `/v1/discovery-chain/:service`: the
 /// graph of router, splitter and resolver nodes that leads a call to its targets.

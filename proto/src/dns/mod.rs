@@ -24,10 +24,4 @@ pub use message::{Record, RecordData, RecordType, Reply, ResponseCode, Transport
 pub use question::{Lookup, ParsedName, Zone};
 pub use settings::{ServiceTtl, Settings, Soa};
 
-// The former name. It is a re-export because variants cannot be imported through a type alias.
-#[doc(no_inline)]
-pub use LookupResult as Found;
-
-/// The former name of [`ParsedName`].
-#[deprecated(since = "0.7.0", note = "renamed to `ParsedName`")]
-pub type Asked<'z> = ParsedName<'z>;
+pub use crate::compat::dns::*;

@@ -82,7 +82,7 @@ pub use zone::ZoneSpillover;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "re-exports the names of earlier releases")]
-pub use crate::deprecated::balance::*;
+pub use crate::compat::balance::*;
 #[doc(inline)]
 pub use crate::endpoint::{
     Clock, Ejection, Endpoint, EndpointKey, EndpointLoad, EndpointStats, Health, Latency, Load,

@@ -129,7 +129,7 @@ pub(crate) use self::{
     transport::{Connection, SendFailure, Transport},
     upstream::Upstream,
 };
-pub use crate::deprecated::call::*;
+pub use crate::compat::call::*;
 #[cfg(all(feature = "axum", feature = "metrics"))]
 pub(crate) use classify::counted_grpc_status;
 // Only for our own programs.

@@ -62,13 +62,13 @@ pub use self::{
     runner::{CheckResult, News, NotRun, Runner},
 };
 #[doc(hidden)]
-pub use crate::deprecated::check::*;
+pub use crate::compat::check::*;
 
 /// The memory and CPU usage of a process, and which process listens on a port.
 #[doc(hidden)]
 pub mod process {
     pub use super::process_usage::{ProcessMonitor, Usage};
     #[doc(hidden)]
-    pub use crate::deprecated::check_process::*;
+    pub use crate::compat::check_process::*;
     pub use crate::system::process::{ProcessError, Reading, listener, read};
 }

@@ -11,4 +11,4 @@ mod client_ordinal;
 
 pub(crate) use client_group::ClientGroup;
 
-pub use crate::deprecated::peers::*;
+pub use crate::compat::peers::*;

@@ -46,4 +46,4 @@ pub use self::{
     runtime_watchdog::RuntimeWatchdog,
 };
 #[doc(hidden)]
-pub use crate::deprecated::registration::*;
+pub use crate::compat::registration::*;

@@ -8,12 +8,10 @@ mod balance;
 mod progress;
 mod proxy;
 mod redirect;
-mod resolver;
 mod transport;
 
 pub use balance::Balance;
-#[allow(deprecated, reason = "programs of earlier releases use it")]
-pub use resolver::Resolver;
 
+pub use crate::compat::reqwest::*;
 #[doc(inline)]
 pub use crate::directory::Directory;

@@ -65,6 +65,6 @@ pub use self::{
     rows::{endpoint, endpoints, watched_endpoint},
 };
 #[doc(hidden)]
-pub use crate::deprecated::watch::*;
+pub use crate::compat::watch::*;
 pub use crate::name::host::QUERY_SUFFIX;
 pub use crate::snapshot::{Change, Member, Members, Snapshot};

@@ -5,7 +5,8 @@
 
 use callboard_proto::bridge::STATE;
 
-use crate::placement::{given_up, move_in_keys, moving};
+use crate::compat;
+use crate::placement::{given_up, moving};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
 use crate::route::{Bridged, ResponseFuture, Route};
@@ -17,7 +18,7 @@ pub(crate) type RunHere =
 /// Whether a move can change the response to a request.
 pub(crate) fn concerns(call: &Call<'_>, route: &Route) -> bool {
     // A bridge of an earlier release asks for the key `STATE`, and may have to be refused even
-    // while no move is under way; see `move_in_keys::refuse_outdated`.
+    // while no move is under way; see `compat::refuse_outdated`.
     if call.rest == STATE {
         return true;
     }
@@ -44,7 +45,7 @@ pub(crate) async fn run(
     here: RunHere,
 ) -> Result<Response, Failure> {
     let api = call.api;
-    move_in_keys::refuse_outdated(call, route)?;
+    compat::refuse_outdated(call, route)?;
 
     // One pass for each state of the move: a read begins again when that state changes.
     while is_moving(call, route)

@@ -8,7 +8,6 @@ pub(crate) mod destination;
 pub(crate) mod forward;
 mod given_up;
 pub(crate) mod heartbeat;
-mod move_in_keys;
 pub(crate) mod moving;
 pub(crate) mod server_read;
 pub(crate) mod translate;

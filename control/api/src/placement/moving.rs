@@ -18,8 +18,9 @@ use http::StatusCode;
 use tokio::time::timeout;
 
 use crate::api::Api;
+use crate::compat;
 use crate::consul_link::{ConsulLink, RESPONSE_TIMEOUT};
-use crate::placement::{consul, move_in_keys};
+use crate::placement::consul;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Bridged, Mark, Route};
@@ -99,7 +100,7 @@ pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
 
 /// The topics of the state of a move: its row, and the keys of an earlier release.
 pub(crate) fn board_topics() -> [Topic; 3] {
-    let [state, active] = move_in_keys::topics();
+    let [state, active] = compat::topics();
     [Topic::Bridge, state, active]
 }
 
@@ -325,7 +326,7 @@ async fn claim(
 fn is_claimed(registry: &Registry, key: &str) -> bool {
     match registry.bridge() {
         Some(row) => row.claims.contains(key),
-        None => move_in_keys::is_claimed(registry, key),
+        None => compat::is_claimed(registry, key),
     }
 }
 
@@ -342,13 +343,13 @@ fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
 /// Gives the bridge a task, and waits until it is done.
 async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
     let id = uuid::Uuid::new_v4().to_string();
-    let key = move_in_keys::task_key(&id);
+    let key = compat::task_key(&id);
     let has_row = api.cluster.registry().bridge().is_some();
     let [add, remove] = if has_row {
         let add = BridgeCommand::AddTask(id.clone(), task.clone());
         [add, BridgeCommand::RemoveTask(id.clone())].map(Command::Bridge)
     } else {
-        move_in_keys::task_commands(&key, task)
+        compat::task_commands(&key, task)
     };
     api.cluster.propose(add).await?;
 

@@ -126,7 +126,7 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
     let replication = time("-wait-repl", &exec.wait_repl)?;
     let api = exec.client.api()?;
     api.require_own_datacenter("exec").await?;
-    if api.remote().forwards_to_consul().await? {
+    if api.forwards_to_consul().await? {
         return Err(Failure::new(
             Kind::Conflict,
             "exec does not work during a move from Consul, until the cutover",

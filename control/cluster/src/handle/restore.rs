@@ -28,21 +28,6 @@ pub struct Restore {
     held: Option<Piece>,
 }
 
-impl Cluster {
-    /// Replaces the registry by a state in the checkpoint format.
-    ///
-    /// # Errors
-    /// As [`Restore::finish`].
-    #[deprecated(note = "use `Restore`, which does not hold the state in memory")]
-    pub async fn restore(&self, state: &[u8]) -> Result<(), Error> {
-        let mut restore = Restore::begin(self, state.len() as u64).await?;
-        for piece in state.chunks(callboard_registry::PIECE_MAX) {
-            restore.add(Piece(piece.into())).await?;
-        }
-        restore.finish().await
-    }
-}
-
 impl Restore {
     /// Begins to restore a state of `size` bytes in the checkpoint format. This ends any other
     /// restore.

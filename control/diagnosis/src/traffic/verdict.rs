@@ -88,6 +88,8 @@ fn accuses(calls: &EndpointCalls) -> Option<bool> {
 }
 
 impl Verdicts {
+    /// The instances that have a verdict.
+    #[must_use]
     pub fn instances(&self) -> BTreeSet<InstanceKey> {
         self.0.values().flat_map(BTreeMap::keys).cloned().collect()
     }

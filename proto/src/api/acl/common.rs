@@ -98,10 +98,6 @@ pub struct TemplatedPolicy {
     pub template_id: Ignored,
 }
 
-/// The former name of [`PolicySources`].
-#[deprecated(since = "0.7.0", note = "renamed to `PolicySources`")]
-pub type Given = PolicySources;
-
 /// The sources of the rights of a token or a role, as requests and responses list them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct PolicySources {

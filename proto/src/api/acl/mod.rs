@@ -9,8 +9,7 @@ mod login;
 mod policy;
 mod token;
 
-#[expect(deprecated, reason = "programs may still use the former name")]
-pub use common::Given;
+pub use crate::compat::acl::*;
 pub use common::{
     Authorization, HIDDEN, Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateShown,
     TemplateVariables, TemplatedPolicy, parse_timestamp, timestamp,

@@ -31,16 +31,16 @@ impl Registry {
     }
 
     /// The key with the state, unless it came without the bridge's node, as from `kv import`.
-    pub(super) fn key_of_bridge(&self) -> Option<&Arc<KvEntry>> {
+    pub(crate) fn key_of_bridge(&self) -> Option<&Arc<KvEntry>> {
         let key = self.kv_get(STATE)?;
         (self.bridge_node()?.created < key.created).then_some(key)
     }
 
-    pub(super) fn index_in_keys(&self) -> Index {
+    pub(crate) fn index_in_keys(&self) -> Index {
         self.kv_changed(STATE).max(self.kv_changed(ACTIVE))
     }
 
-    pub(super) fn board_in_keys(&self) -> BridgeBoard {
+    pub(crate) fn board_in_keys(&self) -> BridgeBoard {
         let state: Option<Move> = self.kv_get(STATE).and_then(|key| value(key));
         let holder = self.kv_get(ACTIVE).map(|key| key.session.to_string());
         let mut board = BridgeBoard {
@@ -54,7 +54,7 @@ impl Registry {
     }
 
     /// Creates the row from the keys, and deletes these.
-    pub(super) fn take_move_from_keys(&mut self, change: &mut Change<'_>) -> BridgeRow {
+    pub(crate) fn take_move_from_keys(&mut self, change: &mut Change<'_>) -> BridgeRow {
         let page = |key: &Arc<KvEntry>| {
             let name = key.key.strip_prefix(LEDGER)?.to_owned();
             Some((name, value(key)?))
@@ -88,6 +88,6 @@ impl Registry {
 }
 
 /// The value of a key; `None` if no bridge can have written it.
-pub(super) fn value<T: DeserializeOwned>(key: &KvEntry) -> Option<T> {
+pub(crate) fn value<T: DeserializeOwned>(key: &KvEntry) -> Option<T> {
     serde_json::from_slice(&key.value).ok()
 }

@@ -12,23 +12,23 @@ use crate::response::reply::{self, Failure};
 use crate::route::Route;
 
 /// The topics of the state of the move, and of its active bridge.
-pub(super) fn topics() -> [Topic; 2] {
+pub(crate) fn topics() -> [Topic; 2] {
     [STATE, ACTIVE].map(|key| Topic::Key(key.into()))
 }
 
 /// Whether the bridge has blocked a key in Consul.
-pub(super) fn is_claimed(registry: &Registry, key: &str) -> bool {
+pub(crate) fn is_claimed(registry: &Registry, key: &str) -> bool {
     let claim = format!("{CLAIMS}{}", digest(&key).replace('/', "_"));
     registry.kv_get(&claim).is_some()
 }
 
 /// The key that holds a task until it is done.
-pub(super) fn task_key(id: &str) -> String {
+pub(crate) fn task_key(id: &str) -> String {
     format!("{TASKS}{id}")
 }
 
 /// The commands that add and remove a task.
-pub(super) fn task_commands(key: &str, task: &Task) -> [Command; 2] {
+pub(crate) fn task_commands(key: &str, task: &Task) -> [Command; 2] {
     let add = Command::KvSet {
         key: key.into(),
         value: reply::encode(task, false)[..].into(),

@@ -1,5 +1,4 @@
 //! A DNS resolver for reqwest that returns endpoints in the order in which the policy picks them.
-#![allow(deprecated, reason = "this module defines the deprecated item")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -9,6 +9,8 @@
 
 mod blocking_client;
 mod client;
+#[cfg(feature = "reqwest")]
+pub(crate) mod reqwest;
 
 /// Former names in [`crate::http`].
 pub(crate) mod http {

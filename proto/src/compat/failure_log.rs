@@ -1,13 +1,10 @@
 //! The log in which earlier releases of the SDK counted failures. Programs may still use it.
 
-#![allow(deprecated, reason = "defines the item")]
-
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::{Mutex, PoisonError};
 
-use super::failures::FailureCount;
-use super::route::CallRoute;
+use crate::api::traffic::{CallRoute, FailureCount};
 
 /// The failures of a service since the last summary.
 #[deprecated = "use `FailureCount::add_to`"]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use callboard_proto::Index;
 use callboard_proto::bridge::{Move, Phase, STATE};
 
-use super::keys;
 use crate::command::{BridgeCommand, Outcome};
+use crate::compat;
 use crate::state::{Change, Registry};
 use crate::table::{BridgeBoard, BridgeRow};
 use crate::topic::{ChangedTopics, Topic};
@@ -46,7 +46,7 @@ impl Registry {
     pub fn own_move(&self) -> Option<Arc<Move>> {
         match self.bridge() {
             Some(row) => row.board.state.clone().filter(|_| !row.board.is_restored),
-            None => keys::value(self.key_of_bridge()?),
+            None => compat::value(self.key_of_bridge()?),
         }
     }
 
