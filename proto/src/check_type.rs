@@ -1,11 +1,9 @@
 //! The types of health checks: their names, and which of them run.
 //!
-//! [`Probe`] and `CheckRequest` are released and stored with their variants and fields, so they
+//! `Probe` and `CheckRequest` are released and stored with their variants and fields, so they
 //! cannot grow. [`CheckType`] is derived from them, and can. A further type is a [`TcpProtocol`]: it
 //! is registered and stored as a TCP check whose address begins with its name, as in
 //! `redis://host:6379`.
-
-use crate::definition::Probe;
 
 /// Declares the protocols, so that the list of all cannot miss one.
 macro_rules! tcp_protocols {
@@ -44,7 +42,7 @@ impl TcpProtocol {
     }
 }
 
-/// A type of health check. [`Probe`] describes each.
+/// A type of health check. `Probe` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the variants of `Probe` have the same names")]
 pub enum CheckType {
@@ -59,21 +57,6 @@ pub enum CheckType {
 }
 
 impl CheckType {
-    /// Returns the type of a probe.
-    #[must_use]
-    pub fn of(probe: &Probe) -> CheckType {
-        match probe {
-            Probe::Ttl { .. } => Self::Ttl,
-            Probe::Http(_) => Self::Http,
-            Probe::Tcp { address, .. } => Self::Tcp(TcpProtocol::of(address)),
-            Probe::Udp { .. } => Self::Udp,
-            Probe::Grpc { .. } => Self::Grpc,
-            Probe::H2Ping { .. } => Self::H2Ping,
-            Probe::Script { .. } => Self::Script,
-            Probe::Alias { .. } => Self::Alias,
-        }
-    }
-
     /// Returns the type of a check by its `Type` in a response.
     #[must_use]
     pub fn named(name: &str) -> Option<CheckType> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::check_type::CheckType;
+use crate::check_type::{CheckType, TcpProtocol};
 use crate::name::{InstanceId, NodeName};
 use crate::text::Text;
 
@@ -93,7 +93,23 @@ impl Probe {
     /// The name of the kind in requests and responses.
     #[must_use]
     pub fn kind(&self) -> &'static str {
-        CheckType::of(self).name()
+        self.check_type().name()
+    }
+
+    /// Its type, which can tell more than its variant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check_type(&self) -> CheckType {
+        match self {
+            Probe::Ttl { .. } => CheckType::Ttl,
+            Probe::Http(_) => CheckType::Http,
+            Probe::Tcp { address, .. } => CheckType::Tcp(TcpProtocol::of(address)),
+            Probe::Udp { .. } => CheckType::Udp,
+            Probe::Grpc { .. } => CheckType::Grpc,
+            Probe::H2Ping { .. } => CheckType::H2Ping,
+            Probe::Script { .. } => CheckType::Script,
+            Probe::Alias { .. } => CheckType::Alias,
+        }
     }
 }
 

@@ -411,7 +411,7 @@ fn effective_interval(
         Probe::Alias { .. } if !interval.is_zero() || !ttl.is_zero() => Err(invalid(
             "Invalid check: Interval and TTL cannot be set for Alias checks",
         )),
-        _ if !CheckType::of(probe).is_periodic() => Ok(Duration::ZERO),
+        _ if !probe.check_type().is_periodic() => Ok(Duration::ZERO),
         _ if interval.is_zero() => Err(invalid(
             "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or \
              OSService checks",

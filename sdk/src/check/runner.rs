@@ -8,7 +8,6 @@
 use std::time::{Duration, Instant};
 
 use callboard_proto::CheckStatus;
-use callboard_proto::check_type::CheckType;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, Figures};
 use callboard_proto::text::Text;
@@ -81,7 +80,7 @@ impl Runner {
         context: Context,
         status: CheckStatus,
     ) -> Result<Runner, NotRun> {
-        let check_type = CheckType::of(&definition.probe);
+        let check_type = definition.probe.check_type();
         if !check_type.is_periodic() {
             return Err(NotRun(check_type.name()));
         }
