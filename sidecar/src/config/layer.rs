@@ -123,7 +123,7 @@ table! {
         #[arg(
             long = "upstream", value_name = "UPSTREAM", env = "CALLBOARD_SIDECAR_UPSTREAMS",
             value_delimiter = ';', help_heading = "Calls",
-            help = "Local port for a service, repeatable: NAME[=ADDRESS:PORT][,SETTING]",
+            help = "Local port for a service, repeatable: NAME[=ADDRESS:PORT][,SETTING]...",
             long_help = "Local port for a service, repeatable: \
                 NAME[=ADDRESS:PORT][,SETTING]...\n\n\
                 Without an address the port is a free one, which `run` passes to the \
