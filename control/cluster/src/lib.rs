@@ -30,7 +30,7 @@
 //!
 //! Each module imports only those before it.
 //!
-//! 1. `commit`, `error`, `identity`, `private_files`, `tasks`, `timings`: helpers.
+//! 1. `error`, `identity`, `tasks`, `timings`: helpers.
 //! 2. `pauses`, `ttl_timers`, `watch`: pauses of this process, timers, and blocked readers.
 //! 3. `descriptors`, `client_connections`, `refusals`, `sockets`, `http2`: connections.
 //! 4. `tls`, `tokens`: the certificates and the tokens of this node.

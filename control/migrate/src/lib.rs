@@ -30,7 +30,8 @@
 //! 2. `document` compares the two, and `import` decides what to write.
 //! 3. `write` applies the differences, and `keys` those of keys.
 //! 4. `import` reads the target again to find what it has changed, and notes the copied rights in
-//!    the `ledger`. That is stored in the `row` of the move, or in keys (`compat`) by an earlier release.
+//!    the `ledger`. That is stored in the `row` of the move, or in keys by an earlier release
+//!    (`compat`).
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 

@@ -358,7 +358,8 @@ const HISTORY: Group = Group {
             minutes: 15,
             concerns: &[
                 "control/migrate/src",
-                "control/registry/src/bridge",
+                "control/registry/src/bridge.rs",
+                "control/registry/src/compat.rs",
                 "control/src/cli/bridge.rs",
                 "control/src/cli/migrate.rs",
                 "tests/cli/bridge",
