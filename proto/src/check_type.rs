@@ -1,8 +1,8 @@
 //! The types of health checks: their names, and which of them run.
 //!
 //! `Probe` and `CheckRequest` are released and stored with their variants and fields, so they
-//! cannot grow. [`CheckType`] is derived from them, and can. A further type is a [`TcpProtocol`]: it
-//! is registered and stored as a TCP check whose address begins with its name, as in
+//! cannot grow. [`CheckType`] is derived from them, and can. A further type is a [`TcpProtocol`]:
+//! it is registered and stored as a TCP check whose address begins with its name, as in
 //! `redis://host:6379`.
 
 /// Declares the protocols, so that the list of all cannot miss one.

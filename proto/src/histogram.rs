@@ -1,8 +1,9 @@
 //! Counts durations by their magnitude, so that quantiles need little memory.
 //!
-//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of two,
-//! and the three bits below it select one of eight steps. So a quantile is at most an eighth too
-//! high. These buckets never leave a process; `api::traffic::latencies` has those that reports use.
+//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of
+//! two, and the three bits below it select one of eight steps. So a quantile is at most an eighth
+//! too high. These buckets never leave a process; `api::traffic::latencies` has those that reports
+//! use.
 
 use std::time::Duration;
 

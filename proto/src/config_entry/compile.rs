@@ -1,8 +1,8 @@
 //! Writes the routing of a service as Consul's discovery chain, which the HTTP API and xDS send.
 //!
-//! [`walk`](super::walk) says where calls go. Its routes become a router node, the shares of each
-//! route a splitter node, and each target a resolver node. `chain` has checked the entries when they
-//! were written.
+//! [`walk`] says where calls go. Its routes become a router node, the shares of each route a
+//! splitter node, and each target a resolver node. `chain` has checked the entries when they were
+//! written.
 
 use std::collections::BTreeMap;
 

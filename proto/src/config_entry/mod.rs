@@ -2,8 +2,8 @@
 //!
 //! The kinds that a client follows are typed, one file each; the others are stored as objects
 //! (`opaque`). `entry` parses, validates and serializes all of them. [`chain`] checks entries
-//! against each other, [`walk`] follows them to the targets of a service, [`compile`] writes that as
-//! a discovery chain, and [`central`] computes the settings that a proxy inherits.
+//! against each other, [`walk`] follows them to the targets of a service, [`compile`] writes that
+//! as a discovery chain, and [`central`] computes the settings that a proxy inherits.
 
 #[cfg(feature = "server")]
 pub mod central;

@@ -10,8 +10,8 @@ use serde_json::Value;
 /// Declares a table in which every setting may be missing.
 ///
 /// The settings in `added` are those for which `Config` and its parts have no field. The code that
-/// needs one reads it from `ExtendedConfig::written`. `/config` shows it, and a change of it needs a
-/// restart.
+/// needs one reads it from `ExtendedConfig::written`. `/config` shows it, and a change of it needs
+/// a restart.
 macro_rules! table {
     (
         $(#[$attribute:meta])*

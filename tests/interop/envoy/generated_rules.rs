@@ -2,6 +2,8 @@
 //! sidecar reach the same instances with the same headers. `callboard-xds` compares many more
 //! cases, and their exact weights, without processes.
 
+#![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
+
 use std::collections::BTreeSet;
 
 use callboard_tests::http::{Connection, Http};

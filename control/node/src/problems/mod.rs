@@ -1,5 +1,5 @@
-//! What the judge of `callboard_diagnosis::problems` needs on a node: the health of the catalog from
-//! the registry, and a cache of its last result.
+//! What the judge of `callboard_diagnosis::problems` needs on a node: the health of the catalog
+//! from the registry, and a cache of its last result.
 
 mod cache;
 mod catalog_health;

@@ -21,7 +21,8 @@ use crate::dns::DnsCounters;
 use crate::gauge::{Gauge, GaugeGuard};
 
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
-/// The bounds of the histogram of response times, in seconds: from 0.1 ms, each four times the last.
+/// The bounds of the histogram of response times, in seconds: from 0.1 ms, each four times the
+/// last.
 const BOUNDS: [f64; 10] = [
     0.0001, 0.0004, 0.0016, 0.0064, 0.0256, 0.1024, 0.4096, 1.6384, 6.5536, 26.2144,
 ];

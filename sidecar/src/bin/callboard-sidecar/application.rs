@@ -173,8 +173,8 @@ pub(crate) fn spawn(
     Ok((child, pid))
 }
 
-/// An ended process counts as a member of its group until it is reaped, which the first process of a
-/// container may never do.
+/// An ended process counts as a member of its group until it is reaped, which the first process of
+/// a container may never do.
 fn adopt_orphans() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
