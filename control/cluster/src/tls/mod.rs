@@ -3,7 +3,7 @@
 //! A [`Tls`] holds the configuration built from the files that [`TlsSettings`] name.
 //! [`Tls::reload`] replaces it as a whole, or keeps the old one if the new files are invalid. It
 //! opens no socket: the HTTP server and the transport between nodes ask for the configuration of
-//! each connection. [`issue`] creates certificates for `callboard tls`.
+//! each connection. `callboard_common::tls` reads and issues certificates.
 
 mod context;
 mod load;

@@ -6,9 +6,9 @@
 //! keys: when it ends, they are deleted and running programs are stopped. Background processes that
 //! a program left behind keep running.
 //!
-//! `protocol` names the keys and formats for both sides; the command line's `exec` is the other
-//! side. `listen` receives jobs, `job_store` reads and writes the keys (`server_rows` reads them on
-//! a client agent), `run` runs one program, `output` splits its output.
+//! `callboard_common::exec` names the keys and formats for both sides; the command line's `exec` is
+//! the other side. `listen` receives jobs, `job_store` reads and writes the keys (`server_rows`
+//! reads them on a client agent), `run` runs one program, `output` splits its output.
 
 mod job_store;
 mod listen;

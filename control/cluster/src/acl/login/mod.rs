@@ -1,7 +1,7 @@
 //! Logins: a bearer token is exchanged for a token with the rights that binding rules grant.
 //!
 //! `jwt` verifies a JSON Web Token with the public `keys` of an auth method. The token of a
-//! [`ServiceAccount`] is verified by Kubernetes. Either gives `claims`, from which `rules` derives
+//! service account is verified by Kubernetes. Either gives `claims`, from which `rules` derives
 //! rights, and `token` the new row. `variables` knows which claims a rule may name. Nothing here
 //! uses the network: the caller fetches keys, and asks Kubernetes.
 
