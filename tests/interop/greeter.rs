@@ -152,7 +152,7 @@ async fn serve(stream: TcpStream, name: &'static str, shared: Arc<Shared>) -> st
 
 /// The response of a unary call: a `google.protobuf.StringValue`. The header `x-seen` has the name,
 /// the path and the user; the path `/silent` is never answered, `/500` has that status, and
-/// `/plain` is not declared as gRPC.
+/// what begins with `/plain` is not declared as gRPC.
 async fn answer(
     request: Request<Incoming>,
     name: &str,
@@ -178,7 +178,7 @@ async fn answer(
         .status(if head.uri.path() == "/500" { 500 } else { 200 })
         .header(
             "content-type",
-            if head.uri.path() == "/plain" {
+            if head.uri.path().starts_with("/plain") {
                 "text/plain"
             } else {
                 "application/grpc"

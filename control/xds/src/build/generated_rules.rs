@@ -9,7 +9,7 @@ pub(crate) const SERVICES: [&str; 4] = ["greeter", "api", "db", "spare"];
 /// The subsets of each service. An instance belongs to the one that its id ends with.
 pub(crate) const SUBSETS: [&str; 2] = ["v1", "v2"];
 /// A path for each route that a router may have, and one that no route matches.
-pub(crate) const PATHS: [&str; 3] = ["/0", "/1", "/other"];
+pub(crate) const PATHS: [&str; 3] = ["/plain/0", "/plain/1", "/plain/other"];
 /// The headers that rules change.
 pub(crate) const HEADERS: [&str; 2] = ["x-user", "x-other"];
 
