@@ -50,3 +50,20 @@ fn former_paths_name_the_same_types() {
     assert_same::<endpoint::Outcome, balance::Outcome>();
     assert_same::<request::Response, http::Response>();
 }
+
+/// `cargo verify long semver` cannot follow this enum into `proto`.
+#[test]
+fn the_algorithms_of_rules_keep_their_path_their_variants_and_their_traits() {
+    use callboard::route::Algorithm::{self, LeastRequest, Maglev, Random, RingHash, RoundRobin};
+
+    let all = [Random, RoundRobin, LeastRequest, RingHash, Maglev];
+    let positions = all.map(|algorithm: Algorithm| match algorithm {
+        Random => 0,
+        RoundRobin => 1,
+        LeastRequest => 2,
+        RingHash => 3,
+        Maglev => 4,
+    });
+    assert_eq!(all.map(|algorithm| algorithm as u8), positions);
+    assert_eq!(std::collections::HashSet::from(all).len(), 5, "{all:?}");
+}

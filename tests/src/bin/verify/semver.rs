@@ -10,10 +10,16 @@ use crate::step::{Outcome, all, missing, run};
 
 /// Reported changes that break no program, each as the start of its line and the reason. Only for
 /// items that were moved or hidden from the documentation.
-const HARMLESS: [(&str, &str); 1] = [(
-    "type Follower is no longer ",
-    "hidden items have no auto traits in the output of rustdoc; the type still has them",
-)];
+const HARMLESS: [(&str, &str); 2] = [
+    (
+        "type Follower is no longer ",
+        "hidden items have no auto traits in the output of rustdoc; the type still has them",
+    ),
+    (
+        "enum callboard::route::Algorithm, previously",
+        "the tool follows no re-export into `proto`; `former_names.rs` uses the enum by this path",
+    ),
+];
 
 /// The first release with which the sidecar's crate is compared. Up to it, its structs have gained
 /// fields.
