@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use super::layer::Layer;
+use super::spelling;
 use crate::error::Error;
 
 /// The format of a settings file.
@@ -73,12 +74,7 @@ fn nearest(message: &str) -> Option<String> {
     let (_, rest) = message.split_once("unknown field `")?;
     let (unknown, rest) = rest.split_once('`')?;
     let expected = rest.split('`').skip(1).step_by(2);
-    let (distance, name) = expected
-        .map(|name| (strsim::osa_distance(unknown, name), name))
-        .min_by_key(|(distance, _)| *distance)?;
-
-    let is_typo = distance <= 1 + unknown.len() / 3;
-    is_typo.then(|| format!("did you mean `{name}`?"))
+    spelling::nearest(expected, unknown).map(|name| format!("did you mean `{name}`?"))
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ mod selection;
 mod service;
 mod settings;
 mod shown;
+mod spelling;
 mod table;
 mod timeouts;
 mod to_json;
@@ -50,6 +51,7 @@ pub use settings::{
     CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, PodConfig, ServiceConfig,
     Timeouts,
 };
+pub(crate) use spelling::nearest;
 pub use trusted_edge::TrustedEdge;
 pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig, UpstreamTls};
 pub use value::ProxyProtocol;

@@ -29,32 +29,55 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Returns a variable for each port that the sidecar has chosen. A port of the settings has
-    /// none, because it would replace what the user has set for the application.
+    /// Returns a variable for each port that the sidecar has chosen.
     pub(super) fn environment(&self, config: &Config) -> BTreeMap<String, String> {
-        let mut variables = BTreeMap::new();
-        if let Some(port) = self.application_port {
-            variables.insert("PORT".to_owned(), port.to_string());
-        }
-
-        for upstream in &config.upstreams {
-            let address = self.upstreams.get(&upstream.label());
-            if let Some(prefix) = upstream.variable_prefix()
-                && let Some(address) = address.and_then(ListenAddress::tcp)
-            {
-                add_address(&mut variables, &prefix, address, upstream.protocol);
-            }
-        }
-
-        if let Some(outbound) = &config.outbound
-            && outbound.listen.is_any_port()
-            && let Some(address) = self.outbound.as_ref().and_then(ListenAddress::tcp)
-        {
-            let prefix = OutboundConfig::VARIABLE_PREFIX;
-            add_address(&mut variables, prefix, address, Protocol::Http);
-        }
-        variables
+        let of_upstream = |label: &str| self.upstreams.get(label);
+        variables(
+            config,
+            self.application_port,
+            of_upstream,
+            self.outbound.as_ref(),
+        )
     }
+}
+
+/// Returns the names of those variables before any port is bound.
+pub(super) fn variable_names(config: &Config) -> Vec<String> {
+    let any = ListenAddress::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let port = config.chooses_port().then_some(0);
+    let variables = variables(config, port, |_| Some(&any), Some(&any));
+    variables.into_keys().collect()
+}
+
+/// A port of the settings has no variable, because it would replace what the user has set for the
+/// application.
+fn variables<'a>(
+    config: &Config,
+    application_port: Option<u16>,
+    of_upstream: impl Fn(&str) -> Option<&'a ListenAddress>,
+    shared_port: Option<&ListenAddress>,
+) -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    if let Some(port) = application_port {
+        variables.insert("PORT".to_owned(), port.to_string());
+    }
+
+    for upstream in &config.upstreams {
+        if let Some(prefix) = upstream.variable_prefix()
+            && let Some(address) = of_upstream(&upstream.label()).and_then(ListenAddress::tcp)
+        {
+            add_address(&mut variables, &prefix, address, upstream.protocol);
+        }
+    }
+
+    if let Some(outbound) = &config.outbound
+        && outbound.listen.is_any_port()
+        && let Some(address) = shared_port.and_then(ListenAddress::tcp)
+    {
+        let prefix = OutboundConfig::VARIABLE_PREFIX;
+        add_address(&mut variables, prefix, address, Protocol::Http);
+    }
+    variables
 }
 
 /// Adds the forms in which client libraries take an address.

@@ -17,4 +17,5 @@ mod pod_name;
 mod running;
 pub(crate) mod start;
 mod stop;
+mod unknown_upstreams;
 mod upstream_ports;

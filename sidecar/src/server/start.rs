@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, variable_names};
 use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
@@ -23,7 +23,7 @@ use super::life_report::LifeReport;
 use super::lifecycle::{ExtendedLifecycle, Lifecycle};
 use super::running::Running;
 use super::upstream_ports::Ports;
-use super::{mesh_identity, pod_name};
+use super::{mesh_identity, pod_name, unknown_upstreams};
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
 use crate::config::{CallConfig, Config, ExtendedConfig, Policy, Protocol};
@@ -197,6 +197,20 @@ impl Server {
     #[must_use]
     pub fn environment(&self) -> BTreeMap<String, String> {
         self.addresses.environment(&self.config)
+    }
+
+    /// The names of the variables that [`Server::environment`] has with these settings.
+    #[must_use]
+    pub fn variable_names(config: &Config) -> Vec<String> {
+        variable_names(config)
+    }
+
+    /// Logs a warning for each upstream that the registry does not know, with the nearest name.
+    /// Takes at most three seconds.
+    pub async fn warn_of_unknown_upstreams(&self) {
+        if let Source::Control(builder) = &self.source {
+            Box::pin(unknown_upstreams::warn(builder, &self.config.upstreams)).await;
+        }
     }
 
     /// Serves until `shutdown` resolves, then drains. The calling runtime carries watches,

@@ -8,6 +8,7 @@ mod log;
 mod outside;
 mod ports;
 mod reach;
+mod variables;
 mod waiting;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
+mod as_they_are;
 mod database;
 
 use callboard_tests::{binaries, needs};
@@ -46,7 +47,8 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
     prepare(&mut site);
     let page = read(PAGE).unwrap();
     let (addition, rest) = page.split_once("## Change a variable").unwrap();
-    let (change, release) = rest.split_once("## Release a version").unwrap();
+    let (change, rest) = rest.split_once("## Release a version").unwrap();
+    let (release, _) = rest.split_once(as_they_are::HEADING).unwrap();
     let call = format!("{AS_CALLER} 'curl -fsS $WEB_URL'");
 
     site.follow(addition);
@@ -155,9 +157,25 @@ fn init_names_the_mistakes_in_a_service() {
         ("web -env-file bad.env", "bad.env, line 2"),
         ("web -user 'a b'", "of a user"),
         ("web -version 1,2", "such as 2.1.0"),
+        ("web -upstream a-b -upstream a_b", "A_B_PORT"),
+        (
+            "web -upstream db -env U={sidecar.DB_ADR}",
+            "{sidecar.DB_ADR}",
+        ),
+        ("web -env CALLBOARD_SIDECAR_THREADS=many", "many"),
+        ("web=8500", "the port 8500 has another use"),
+        ("web=80 -public 80", "the port 80 has another use"),
+        ("web=80 -worker", "a worker has no port"),
     ] {
         site.refused(OWN, &add(flags), reason);
     }
+
+    let note = "note: U gets $USERS_ADDR as text; {sidecar.USERS_ADDR} stands for its value";
+    site.check(
+        OWN,
+        &add("front -upstream users -env 'U=a://$USERS_ADDR/'"),
+        note,
+    );
 
     let misspelt =
         "web -upstream usres -allow -env A=1 -sidecar --drain=5s -sidecar forward-signal=HUP";

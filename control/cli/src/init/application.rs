@@ -13,7 +13,7 @@ use crate::output::print_note;
 /// How callers reach an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
-    /// At a free port, with mutual TLS.
+    /// At a free port of its sidecar, with mutual TLS.
     Mesh,
     /// At this port, without a certificate.
     Public(u16),
@@ -25,6 +25,8 @@ pub(super) enum Port {
 pub(super) struct Application {
     pub(super) name: String,
     pub(super) port: Port,
+    /// The port on which the application itself listens, unless the sidecar chooses it.
+    pub(super) own_port: Option<u16>,
     pub(super) protocol: Option<String>,
     pub(super) check_http: Option<String>,
     pub(super) upstreams: Vec<Upstream>,
@@ -56,6 +58,7 @@ impl UnitService for Application {
             .iter()
             .filter_map(|it| it.port)
             .chain(public)
+            .chain(self.own_port)
             .collect()
     }
 
@@ -70,16 +73,20 @@ impl UnitService for Application {
         };
         let mut flags = self.flags(&any_host);
         check_texts(flags.iter().chain(&self.command).chain(&self.workdir))?;
+        self.note_misunderstandings();
 
-        if self.port != Port::Absent && self.variables.iter().any(|it| it.name == "PORT") {
-            print_note("note: the sidecar replaces PORT by the port that it chooses");
-        }
-
-        if self.further.is_empty() && self.upstreams.iter().all(|it| it.settings.is_empty()) {
-            return Ok(());
-        }
         flags.push(format!("--service={}", self.name));
-        if !sidecar_check::check(&flags)? && !self.further.is_empty() {
+        let mut settings = self.variables.iter().filter_map(Variable::sidecar_setting);
+        let has_own_flags =
+            !self.further.is_empty() || self.upstreams.iter().any(|it| !it.settings.is_empty());
+
+        // A settings file is on the host, and the rest may be incomplete without it.
+        let is_checked = if settings.any(|it| it == "CONFIG") {
+            has_own_flags && sidecar_check::check(&flags, &[], &[])?
+        } else {
+            sidecar_check::check(&flags, &self.variables, &self.command)?
+        };
+        if !is_checked && !self.further.is_empty() {
             return Err(
                 Failure::usage("-sidecar needs callboard-sidecar, which checks the flags")
                     .hint("install it on this computer too"),
@@ -103,7 +110,10 @@ impl UnitService for Application {
                 self.name
             );
         }
-        if matches!(self.port, Port::Public(..1024)) {
+        if let Some(port) = self.own_port {
+            settings += &format!(include_str!("templates/own-port.conf"), port = port);
+        }
+        if matches!(self.port, Port::Public(..1024)) || matches!(self.own_port, Some(..1024)) {
             settings += "AmbientCapabilities=CAP_NET_BIND_SERVICE\n";
         }
 
@@ -112,7 +122,7 @@ impl UnitService for Application {
             name = self.name,
             unit = unit,
             flags = command_line(&self.flags(host)),
-            command = command_line(&self.command),
+            command = command_line(&self.command_with_port()),
             workdir = workdir.replace('%', "%%"),
             settings = settings,
         )
@@ -120,12 +130,58 @@ impl UnitService for Application {
 }
 
 impl Application {
+    /// Names the variables that will not have the value that the user seems to expect.
+    fn note_misunderstandings(&self) {
+        let is_chosen = self.port != Port::Absent && self.own_port.is_none();
+        if is_chosen && self.variables.iter().any(|it| it.name == "PORT") {
+            print_note("note: the sidecar replaces PORT by the port that it chooses");
+        }
+
+        for Variable { name, value } in &self.variables {
+            let mut meant = self.upstreams.iter().flat_map(Upstream::variables);
+            let is_named = |it: &String| {
+                value.contains(&format!("${it}")) || value.contains(&format!("${{{it}}}"))
+            };
+            if let Some(meant) = meant.find(is_named) {
+                print_note(format!(
+                    "note: {name} gets ${meant} as text; {{sidecar.{meant}}} stands for its value"
+                ));
+            }
+        }
+    }
+
+    /// The sidecar replaces `{port}` only by a port that it has chosen.
+    fn command_with_port(&self) -> Vec<String> {
+        let Some(port) = self.own_port else {
+            return self.command.clone();
+        };
+        let words = self.command.iter();
+        words
+            .map(|word| word.replace("{port}", &port.to_string()))
+            .collect()
+    }
+
+    /// Whether it is a worker for which no setting names a service to call. Its sidecar would
+    /// refuse to start.
+    fn calls_nothing(&self) -> bool {
+        const FLAGS: [&str; 2] = ["--config=", "--outbound="];
+        const VARIABLES: [&str; 3] = ["CONFIG", "OUTBOUND", "UPSTREAMS"];
+
+        let is_named = |flag: &String| FLAGS.iter().any(|it| flag.starts_with(it));
+        let mut settings = self.variables.iter().filter_map(Variable::sidecar_setting);
+        self.port == Port::Absent
+            && self.upstreams.is_empty()
+            && !self.further.iter().any(is_named)
+            && !settings.any(|it| VARIABLES.contains(&it))
+    }
+
     /// The sidecar's flags that depend on the user's.
     fn flags(&self, host: &Node) -> Vec<String> {
         let address = host.address;
         let mut flags = vec![format!("--admin={}", SocketAddr::new(address, 0))];
         if self.port != Port::Absent {
-            flags.push("--port=auto".to_owned());
+            let port = self.own_port.map(|port| port.to_string());
+            flags.push(format!("--port={}", port.as_deref().unwrap_or("auto")));
             // With a lasting id, its maintenance, its slot and its history outlast a restart.
             flags.push(format!("--id={}-{}", self.name, host.name));
         }
@@ -139,6 +195,14 @@ impl Application {
             flags.push("--mesh".to_owned());
         }
 
+        if self.calls_nothing() {
+            flags.push("--outbound=auto".to_owned());
+        }
+        // Only a port that the sidecar chooses has this check by default.
+        if self.own_port.is_some() && self.check_http.is_none() {
+            flags.push("--check-tcp".to_owned());
+        }
+
         flags.extend(self.protocol.iter().map(|it| format!("--protocol={it}")));
         flags.extend(
             self.check_http
@@ -149,7 +213,7 @@ impl Application {
         flags.extend(self.version.iter().map(|it| format!("--meta=version={it}")));
 
         // The sidecar refuses a flag that is given twice.
-        for replaceable in ["--admin=", "--id="] {
+        for replaceable in ["--admin=", "--id=", "--check-tcp"] {
             if self.further.iter().any(|it| it.starts_with(replaceable)) {
                 flags.retain(|it| !it.starts_with(replaceable));
             }

@@ -78,8 +78,9 @@ pub(crate) struct Init {
     #[arg(long, requires = "host", help_heading = HOSTS,
         conflicts_with_all = ["client", "upstream", "prometheus", "renew"])]
     remove: bool,
-    /// Name of the service. With -client, NAME=PORT of an application that you start yourself
-    #[arg(long, value_name = "NAME", value_parser = service, requires = "place", help_heading = SERVICES)]
+    /// Name of the service, and the port of an application that has a fixed one. -client needs
+    /// both, for an application that you start yourself
+    #[arg(long, value_name = "NAME[=PORT]", value_parser = service, requires = "place", help_heading = SERVICES)]
     service: Vec<(String, Option<u16>)>,
     /// Service that it calls, as for the sidecar's --upstream, such as users or payments,tls; may be
     /// repeated. With -client, NAME=PORT
@@ -107,7 +108,8 @@ pub(crate) struct Init {
     /// a sandbox]
     #[arg(long, value_name = "NAME", value_parser = user, help_heading = SERVICES)]
     user: Option<String>,
-    /// Variable of the application; may be repeated
+    /// Variable of the application, such as URL=redis://{sidecar.CACHE_ADDR} with -upstream cache;
+    /// may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = Variable::parse, help_heading = SERVICES)]
     env: Vec<Variable>,
     /// File on this computer with secret variables, as in .env; may be repeated. On the hosts, only
@@ -390,11 +392,10 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
     let hosts = cluster.hosts(&init.host)?;
     let unnamed_edge = init.edge.then(|| (edge::DEFAULT_NAME.to_owned(), None));
     match service.or(unnamed_edge) {
-        Some((name, Some(port))) => Err(Failure::usage(format!(
-            "{name}={port}: with -host, the sidecar chooses the port"
-        ))
-        .hint("the application gets it in PORT, and in place of {port} in its arguments")),
-        Some((name, None)) if init.remove => {
+        Some((name, Some(port))) if init.edge || init.worker => Err(Failure::usage(format!(
+            "{name}={port}: an edge or a worker has no port of an application"
+        ))),
+        Some((name, _)) if init.remove => {
             removal::service(&cluster, &hosts, &name, &init.consent).await
         }
         Some((name, None)) if init.edge => {
@@ -406,9 +407,10 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
             };
             unit_service::add(&edge, &cluster, &hosts, init.allow).await
         }
-        Some((name, None)) => {
+        Some((name, own_port)) => {
             let allow = init.allow;
-            unit_service::add(&application(name, init)?, &cluster, &hosts, allow).await
+            let application = application(name, own_port, init)?;
+            unit_service::add(&application, &cluster, &hosts, allow).await
         }
         None if init.remove => removal::hosts(cluster, &hosts, &init.consent).await,
         None => Err(Failure::usage("-host needs -service, -edge or -remove")
@@ -466,7 +468,7 @@ fn host(node: Node, service: Option<(String, Option<u16>)>, init: &Init) -> Resu
     })
 }
 
-fn application(name: String, init: Init) -> Result<Application, Failure> {
+fn application(name: String, own_port: Option<u16>, init: Init) -> Result<Application, Failure> {
     if init.command.is_empty() {
         return Err(Failure::usage(format!("{name} has no command"))
             .hint("end the line with -- and the command that starts the application"));
@@ -488,6 +490,7 @@ fn application(name: String, init: Init) -> Result<Application, Failure> {
     Ok(Application {
         name,
         port,
+        own_port,
         protocol: init.protocol,
         check_http: init.check_http,
         upstreams: init.upstream,

@@ -70,7 +70,10 @@ async fn create(api: &Api, source: &str, destination: &str) -> Result<String, Fa
         success(&doing, response)?;
     }
     let line = IntentionRow::of_request(&intention).line();
-    Ok(format!("Created the intention {line}"))
+    Ok(format!(
+        "Created the intention {line}\n  in the config entry service-intentions/{destination}; if \
+         `config apply` writes that, add it to the file too"
+    ))
 }
 
 /// Whether the write of an intention by its names went, during a move, to a Consul before 1.9. That

@@ -44,6 +44,12 @@ pub(super) struct Upstream {
 }
 
 impl Upstream {
+    /// The variables that the sidecar usually sets for it.
+    pub(super) fn variables(&self) -> [String; 4] {
+        let prefix = self.name.to_ascii_uppercase().replace('-', "_");
+        ["ADDR", "HOST", "PORT", "URL"].map(|form| format!("{prefix}_{form}"))
+    }
+
     /// An outside service has no sidecar that would ask for an intention.
     fn is_outside(&self) -> bool {
         let is_tls = |setting: &String| setting == "tls" || setting.starts_with("tls-");

@@ -119,6 +119,10 @@ impl Units {
             &self.part.join("ports.sh"),
             include_str!("templates/ports.sh"),
         )?;
+        directory::replace(
+            &self.part.join("fixed-ports.sh"),
+            include_str!("templates/fixed-ports.sh"),
+        )?;
         directory::replace(&self.part.join("services.sh"), &script)
     }
 

@@ -15,6 +15,11 @@ impl Variable {
         Ok(Variable::new(name, value.to_owned())?)
     }
 
+    /// The name of the sidecar's setting, such as `CONFIG`, if it is one.
+    pub(super) fn sidecar_setting(&self) -> Option<&str> {
+        self.name.strip_prefix("CALLBOARD_SIDECAR_")
+    }
+
     fn new(name: &str, value: String) -> Result<Variable, &'static str> {
         let is_word = name
             .chars()

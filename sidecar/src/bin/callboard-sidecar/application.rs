@@ -133,16 +133,6 @@ pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// Puts a port into a command, in place of `{port}`.
-pub(crate) fn with_port(command: &[String], port: Option<u16>) -> Vec<String> {
-    let Some(port) = port else {
-        return command.to_vec();
-    };
-    let port = port.to_string();
-    let words = command.iter().map(|word| word.replace("{port}", &port));
-    words.collect()
-}
-
 /// Builds a command with further variables. Its process is killed when it is dropped.
 fn prepare(words: &[String], variables: &BTreeMap<String, String>) -> anyhow::Result<Command> {
     let (program, arguments) = words.split_first().context("no command")?;

@@ -14,8 +14,8 @@ use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::application::{exit_code, spawn, with_port};
-use crate::panics;
+use crate::application::{exit_code, spawn};
+use crate::{panics, placeholders};
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
@@ -35,8 +35,10 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     let signals = Signals::listen().context("listening for signals")?;
     callboard::check::open_files::raise();
     let server = Server::bind_extended(config, None, Inherited::default()).await?;
-    let command = with_upstream_port(command, &server)?;
-    let (child, pid) = spawn(&command, &server.environment())?;
+    let port = upstream_port(command, &server)?;
+    let filled = placeholders::fill_in(command, port, server.environment())?;
+    server.warn_of_unknown_upstreams().await;
+    let (child, pid) = spawn(&filled.command, &filled.variables)?;
 
     let ended = CancellationToken::new();
     let mut waiting = pin!(async {
@@ -57,8 +59,8 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     Ok(exit_code(status.context("waiting for the command")?))
 }
 
-/// Puts the port of the only upstream into the command.
-fn with_upstream_port(command: &[String], server: &Server) -> Result<Vec<String>, Error> {
+/// The port of the only upstream, for `{port}` in the command.
+fn upstream_port(command: &[String], server: &Server) -> Result<Option<u16>, Error> {
     let upstreams = &server.addresses().upstreams;
     let only = upstreams.values().next().filter(|_| upstreams.len() == 1);
     let port = only.and_then(|address| Some(address.tcp()?.port()));
@@ -69,7 +71,7 @@ fn with_upstream_port(command: &[String], server: &Server) -> Result<Vec<String>
             "use variables such as DB_PORT in sh -c '…', or fix the ports: --upstream db=5432",
         ));
     }
-    Ok(with_port(command, port))
+    Ok(port)
 }
 
 fn usage(message: &str, hint: &str) -> Error {

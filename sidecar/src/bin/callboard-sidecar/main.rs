@@ -7,12 +7,15 @@
 //! client program, and prints nothing of its own.
 
 mod application;
+mod consul_env;
 mod exec;
 mod log;
 mod log_queue;
 mod panics;
+mod placeholders;
 mod process;
 mod reload;
+mod run_flags;
 mod serve;
 mod signals;
 mod systemd;
@@ -31,7 +34,7 @@ use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, ExtendedConfig, F
 use clap::{CommandFactory, Parser, Subcommand};
 use log::Log;
 use process::{print, single_thread_runtime};
-use signals::SignalFlags;
+use run_flags::RunFlags;
 use tracing::Level;
 
 /// The commit of the sources. Only this file depends on it, so a commit compiles no library again.
@@ -85,8 +88,9 @@ Examples:
         #[command(flatten)]
         flags: Box<Flags>,
         #[command(flatten)]
-        signals: SignalFlags,
-        /// Command that starts the application, such as -- ./server --port {port}
+        run: RunFlags,
+        /// Command that starts the application, such as -- ./server --port {port}. Here and in its
+        /// variables, {sidecar.NAME} stands for a variable of the sidecar, such as DB_ADDR
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
@@ -130,7 +134,10 @@ Examples:
         #[command(flatten)]
         flags: Box<Flags>,
         #[command(flatten)]
-        signals: SignalFlags,
+        run: RunFlags,
+        /// Command of `run`; it is not started
+        #[arg(last = true, value_name = "COMMAND")]
+        command: Vec<String>,
     },
     /// Drain the sidecar of this pod, and wait for its last inbound request; it needs --drain-hooks
     #[command(after_help = "Examples:\n  callboard-sidecar drain 9102")]
@@ -200,28 +207,30 @@ fn main() -> ExitCode {
 
 /// Executes the command, and returns the exit code of the process.
 fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
-    let start = |flags, command: &[String], signals: &SignalFlags| {
-        serve::start(flags, command, signals, log, COMMIT)
-    };
+    let start =
+        |flags, command: &[String], run: &RunFlags| serve::start(flags, command, run, log, COMMIT);
     let Some(command) = arguments.command else {
-        return start(arguments.flags, &[], &SignalFlags::default());
+        return start(arguments.flags, &[], &RunFlags::default());
     };
 
     // `run` and `exec` have the exit code of their command.
     match command {
         Command::Run {
             flags,
-            signals,
+            run,
             command,
-        } => return start(*flags, &command, &signals),
+        } => return start(*flags, &command, &run),
         Command::Exec { flags, command } => {
             return single_thread_runtime()?.block_on(exec::run(*flags, &command));
         }
         Command::Edge { flags, edge } => {
-            return start(flags.with_edge(*edge), &[], &SignalFlags::default());
+            return start(flags.with_edge(*edge), &[], &RunFlags::default());
         }
-        Command::Check { flags, .. } => {
+        Command::Check { flags, command, .. } => {
             let config = ExtendedConfig::load(*flags)?;
+            let names = Server::variable_names(&config).into_iter();
+            let without_values = names.map(|name| (name, String::new())).collect();
+            placeholders::fill_in(&command, None, without_values)?;
             single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
         }
         Command::Docker(flags) => single_thread_runtime()?.block_on(register_containers(flags))?,

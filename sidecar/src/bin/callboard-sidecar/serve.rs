@@ -1,5 +1,6 @@
 //! Runs the server, alone or with an application, and turns signals into its events.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -16,11 +17,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::application::{Application, with_port};
+use crate::application::Application;
 use crate::log::Log;
 use crate::process::{print, single_thread_runtime};
+use crate::run_flags::RunFlags;
 use crate::signals::SignalFlags;
-use crate::{panics, reload, systemd};
+use crate::{consul_env, panics, placeholders, reload, systemd};
 
 /// How long the start waits for a reader of standard output.
 const PRINT_MAX: Duration = Duration::from_secs(5);
@@ -29,7 +31,7 @@ const PRINT_MAX: Duration = Duration::from_secs(5);
 pub(crate) fn start(
     flags: Flags,
     command: &[String],
-    signals: &SignalFlags,
+    run: &RunFlags,
     log: &Log,
     commit: &str,
 ) -> anyhow::Result<ExitCode> {
@@ -56,7 +58,7 @@ pub(crate) fn start(
 
     // This runtime carries watches, the registration and the admin port; requests have threads of
     // their own.
-    single_thread_runtime()?.block_on(serve(config, flags, command, signals, log))
+    single_thread_runtime()?.block_on(serve(config, flags, command, run, log))
 }
 
 /// Returns whether the application seems to be a program that a user runs by hand.
@@ -73,9 +75,17 @@ async fn serve(
     config: ExtendedConfig,
     flags: Flags,
     command: &[String],
-    signals: &SignalFlags,
+    run: &RunFlags,
     log: &Log,
 ) -> anyhow::Result<ExitCode> {
+    let signals = &run.signals;
+    let waits_for_checks =
+        config.chooses_port() || (run.notify_passing && config.service.is_some());
+    let mut variables = BTreeMap::new();
+    if run.consul_env {
+        variables = consul_env::variables(&config.control, |name| std::env::var(name).ok())?;
+    }
+
     // Install the signal handlers first, because these signals would otherwise kill the process.
     // SIGHUP reloads the settings, and SIGUSR2 requests a hot restart: a replacement by a new
     // process.
@@ -102,8 +112,10 @@ async fn serve(
     let application = if runs_alone {
         None
     } else {
-        let command = with_port(command, server.addresses().application_port);
-        let started = Application::start(&command, &server.environment(), signals)?;
+        let port = server.addresses().application_port;
+        let filled = placeholders::fill_in(command, port, server.environment())?;
+        variables.extend(filled.variables);
+        let started = Application::start(&filled.command, &variables, signals)?;
         Some(Arc::new(started))
     };
 
@@ -111,7 +123,7 @@ async fn serve(
     // So `systemctl restart` itself waits.
     let in_service = CancellationToken::new();
     let draining = CancellationToken::new();
-    if server.addresses().application_port.is_some() {
+    if waits_for_checks {
         let start = systemd::start_when(in_service.clone());
         tokio::spawn(draining.clone().run_until_cancelled_owned(start));
     } else {

@@ -55,6 +55,7 @@ is_installed() {
 }
 
 [ -z "$services" ] || sh ../ports.sh
+sh ../fixed-ports.sh $(for name in $services; do sed -n 's/^X-ClosedPort=//p' "callboard-app-$name.service"; done)
 install -d -m 700 "$tokens"
 new= changed= starting=
 for name in $services; do
@@ -93,5 +94,14 @@ await() {
 # A unit has started when its application passes its check, which may need another service of this host. So all start together.
 await restart $new $changed
 await start $starting
+
+# A worker has no check, and an application may open its port before it fails. systemd waits three seconds for the next try.
+[ -z "$new$changed$starting" ] || sleep 2
+for unit in $new $changed $starting; do
+  case $(systemctl show --property=SubState --value "$unit"):$(systemctl show --property=ExecMainStatus --value "$unit") in
+    running:* | auto-restart:0) ;;
+    *) fail "${unit#callboard-app-} has ended right after its start; systemd keeps trying" "the log has the reason: journalctl -u $unit" ;;
+  esac
+done
 for unit in $new $starting; do echo "Started ${unit#callboard-app-}"; done
 for unit in $changed; do echo "Restarted ${unit#callboard-app-}"; done
