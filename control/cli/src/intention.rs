@@ -320,17 +320,47 @@ async fn show(list: List) -> CommandResult {
         "Precedence",
     ])];
     for row in &found {
+        let action = match row.action.as_str() {
+            "" => "permissions",
+            action => action,
+        };
         let precedence = or_empty(row.precedence);
         lines.push(cells([
             &row.id,
             &row.source_name,
-            &row.action,
+            action,
             &row.destination_name,
             &precedence,
         ]));
     }
+
+    // Otherwise the columns are those of Consul.
+    if found.iter().any(|row| row.action.is_empty()) {
+        lines[0].push("Permissions".to_owned());
+        for (line, row) in lines[1..].iter_mut().zip(&found) {
+            let permissions = row.permissions.iter().flatten();
+            line.push(Vec::from_iter(permissions.map(permission_text)).join("; "));
+        }
+    }
     write(table(&lines).as_bytes())?;
     Ok(0)
+}
+
+/// Such as `allow GET,HEAD /api* by header x-user`.
+fn permission_text(permission: &Value) -> String {
+    let http = &permission["HTTP"];
+    let items = |name| http[name].as_array().into_iter().flatten();
+    let methods: Vec<&str> = items("Methods").filter_map(Value::as_str).collect();
+
+    let mut words = vec![text(permission, "Action"), methods.join(",")];
+    words.extend(http["PathExact"].as_str().map(str::to_owned));
+    words.extend(http["PathPrefix"].as_str().map(|path| format!("{path}*")));
+    words.extend(http["PathRegex"].as_str().map(|path| format!("~{path}")));
+    // The value of a header may be a secret; `intention get` shows it.
+    words.extend(items("Header").map(|header| format!("by header {}", text(header, "Name"))));
+
+    words.retain(|word| !word.is_empty());
+    words.join(" ")
 }
 
 async fn matching(about: Match) -> CommandResult {

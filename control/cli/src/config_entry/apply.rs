@@ -17,6 +17,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::json;
 
 use super::directory::Directory;
+use super::effects;
 use super::requests::{self, entry_path};
 use crate::client::{Api, ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
@@ -51,7 +52,9 @@ impl Apply {
             Some(failure) => return Err(failure),
             None => {}
         }
+        check_pruning(&plan, &directory)?;
         show(&plan, &directory)?;
+        effects::show(&api, &plan).await;
         if plan.steps.is_empty() {
             return Ok(0);
         }
@@ -119,6 +122,25 @@ fn refusal(plan: &ConfigPlan, directory: &Directory) -> Option<Failure> {
             });
     }
     (!failure.causes.is_empty()).then_some(failure)
+}
+
+/// Refuses to delete entries while a file with one is skipped for its name.
+fn check_pruning(plan: &ConfigPlan, directory: &Directory) -> Result<(), Failure> {
+    let misnamed = directory.misnamed_files();
+    if misnamed.is_empty() || plan.steps.iter().all(|step| step.after.is_some()) {
+        return Ok(());
+    }
+
+    let failure =
+        Failure::usage("-prune may delete the entry of a skipped file; nothing was written")
+            .hint("name it *.hcl or *.json, or move it out of the directory");
+    let causes = misnamed
+        .iter()
+        .map(|path| format!("{path} looks like an entry"));
+    Err(Failure {
+        causes: causes.collect(),
+        ..failure
+    })
 }
 
 /// Prints the difference of each entry, and their numbers.

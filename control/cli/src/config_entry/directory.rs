@@ -7,6 +7,7 @@ use callboard_proto::config_entry::{ConfigEntry, EntryError};
 use callboard_proto::hcl;
 use serde_json::Value;
 
+use super::lookalike::looks_like_entry;
 use crate::definition_file;
 use crate::error::{Failure, Kind};
 use crate::input::file_text;
@@ -18,6 +19,8 @@ pub(super) struct Directory {
     pub(super) entries: Vec<ConfigEntry>,
     /// The path of each entry, by its [`key`].
     files: BTreeMap<String, String>,
+    /// The skipped files that look like entries.
+    lookalikes: Vec<String>,
 }
 
 impl Directory {
@@ -61,14 +64,47 @@ impl Directory {
         self.files.get(&key(kind, name)).map(String::as_str)
     }
 
+    /// The skipped files whose entries `-prune` may take for deleted. A backup of a file that is
+    /// read is none of them.
+    pub(super) fn misnamed_files(&self) -> Vec<&str> {
+        let paths = self.lookalikes.iter().map(String::as_str);
+        paths.filter(|path| !self.has_entries_of(path)).collect()
+    }
+
+    fn has_entries_of(&self, path: &str) -> bool {
+        let is_listed = |value: &Value| {
+            let entry = ConfigEntry::decode(value.to_string().as_bytes());
+            entry.is_ok_and(|it| self.file_of(it.kind().as_str(), it.name()).is_some())
+        };
+        let values = file_text(path).ok().and_then(|text| parse(&text).ok());
+        values.is_some_and(|values| values.iter().all(is_listed))
+    }
+
+    fn skip(&mut self, path: &str, reason: &str) {
+        // Pictures and the swap files of editors are no text, and a pipe would block.
+        let is_regular = Path::new(path).is_file();
+        if is_regular && file_text(path).is_ok_and(|text| looks_like_entry(&text)) {
+            print_note(format!(
+                "Skipped {path}: {reason}, but it looks like an entry"
+            ));
+            self.lookalikes.push(path.to_owned());
+        } else if !is_hidden(Path::new(path)) {
+            print_note(format!("Skipped {path}: {reason}"));
+        }
+    }
+
     fn add_file(&mut self, path: &str) -> Result<(), String> {
         let extension = Path::new(path).extension().unwrap_or_default();
         match extension.to_ascii_lowercase().to_str() {
+            _ if is_hidden(Path::new(path)) => {
+                self.skip(path, "its name begins with a dot");
+                return Ok(());
+            }
             Some("hcl" | "json") => {}
             // Their author takes them for entries, which `-prune` would delete.
             Some("yaml" | "yml" | "toml") => return Err("only HCL and JSON are read".to_owned()),
             _ => {
-                print_note(format!("Skipped {path}: not *.hcl or *.json"));
+                self.skip(path, "not *.hcl or *.json");
                 return Ok(());
             }
         }
@@ -115,7 +151,12 @@ fn parse(text: &str) -> Result<Vec<Value>, String> {
     }
 }
 
-/// Links are followed. Names with a leading dot are left out, such as `.git`.
+fn is_hidden(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    name.as_encoded_bytes().starts_with(b".")
+}
+
+/// Links are followed. Directories with a leading dot are left out, such as `.git`.
 fn find_files(directory: &Path, found: &mut Vec<String>) -> Result<(), Failure> {
     let failed = |path: &Path, error| {
         Failure::caused_by(Kind::Usage, format!("reading {}", path.display()), &error)
@@ -123,11 +164,11 @@ fn find_files(directory: &Path, found: &mut Vec<String>) -> Result<(), Failure> 
 
     for item in std::fs::read_dir(directory).map_err(|error| failed(directory, error))? {
         let item = item.map_err(|error| failed(directory, error))?;
-        if item.file_name().as_encoded_bytes().starts_with(b".") {
+        let path = item.path();
+        if is_hidden(&path) && !path.is_file() {
             continue;
         }
 
-        let path = item.path();
         if path
             .metadata()
             .map_err(|error| failed(&path, error))?
