@@ -10,6 +10,10 @@ use crate::text::{Map, Meta, Tags, Text};
 /// since 1970. Set by the SDK; callers use it for a slow start.
 pub const STARTED_META: &str = "callboard-started";
 
+/// The metadata key of an instance whose port is one of UDP. The TCP port of that number may belong
+/// to another service, so no balancer chooses the instance.
+pub const UDP_META: &str = "callboard-udp";
+
 /// How often an instance is selected, relative to the other instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -69,7 +69,7 @@ pub enum Error {
     /// The client of the control node could not be built; nothing was started.
     #[error("creating the client for the control node")]
     Client(#[source] callboard::Error),
-    /// The Docker engine did not respond at the start; nothing was registered or removed.
+    /// The Docker engine did not respond at the start, or can never be reached again.
     #[error("reading from the Docker engine")]
     Docker(#[source] callboard::Cause),
     /// An upstream could not be opened; no port was opened or changed.
@@ -130,7 +130,7 @@ impl Error {
             Error::Usage { hint, .. } => hint.as_deref(),
             Error::Docker(_) => Some(
                 "this needs a running engine, and root or the group of its socket; in a container, \
-                 mount /var/run/docker.sock and set `user: root`",
+                 mount /var/run/docker.sock and set `user: root` and a restart policy",
             ),
             _ => None,
         }

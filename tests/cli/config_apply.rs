@@ -133,6 +133,159 @@ fn a_mistyped_protocol_is_named() {
         "{printed}"
     );
     assert_eq!(printed.matches("warning").count(), 2, "{printed}");
+
+    rules.check(&node, "apply -dry-run", 0, "the protocol \"htp\"");
+    let status = run(&node, "status -o wide").stdout;
+    assert!(
+        status.contains("service-defaults/web") && status.contains("the protocol \"https\""),
+        "{status}"
+    );
+    assert!(!status.contains("service-defaults/api"), "{status}");
+
+    let entry = json!({"Kind": "service-defaults", "Name": "web",
+        "UpstreamConfig": {"Overrides": [{"Name": "db", "Protocol": "tpc"}]}});
+    let settings = Rules::of(&[json!({"config_entries": {"bootstrap": [entry]}})]);
+    let validated = finish(
+        Command::new(binaries::control())
+            .arg("validate")
+            .arg(settings.0.path()),
+    );
+    let warning = "warning: config_entries.bootstrap[0]: the protocol \"tpc\"";
+    assert!(validated.stdout.contains(warning), "{}", validated.stdout);
+}
+
+#[test]
+fn a_skipped_file_that_looks_like_an_entry_stops_the_pruning() {
+    let node = Node::dev();
+    let [web, db] = [intentions("web", "allow"), intentions("db", "deny")];
+    Rules::of(&[web.clone(), db.clone()]).check(&node, "apply", 0, "2 to create");
+    let broken = "Kind = \"service-intentions\"\nName = \"db";
+
+    for (name, content) in [
+        ("db.hlc", db.to_string()),
+        ("team/db", db.to_string()),
+        (".db.json", db.to_string()),
+        ("db.hcl.txt", broken.to_owned()),
+    ] {
+        let rules = Rules::of(std::slice::from_ref(&web));
+        rules.save(name, content);
+        rules.check(&node, "apply", 0, "but it looks like an entry");
+        for line in ["apply -prune", "apply -prune -dry-run"] {
+            rules.check(&node, line, 2, &format!("{name} looks like an entry"));
+        }
+    }
+    let _ = node.http.get("/v1/config/service-intentions/db").ok();
+
+    let rules = Rules::of(std::slice::from_ref(&web));
+    rules.save("0.json.orig", web.to_string());
+    rules.save("README.md", format!("# Rules\n\nFor example this:\n\n{db}"));
+    rules.check(&node, "apply -prune", 0, "deleted: service-intentions/db");
+}
+
+#[test]
+fn a_denial_of_a_present_caller_is_said_in_words() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::guarded(directory.path(), json!({"default_policy": "deny"}));
+    let http = callboard_tests::http::Http::new(node.http.address).with_token(MANAGEMENT);
+    let allowing = |callers: &[&str]| {
+        let sources = callers
+            .iter()
+            .map(|it| json!({"Name": it, "Action": "allow"}));
+        let sources = Value::from_iter(sources);
+        Rules::of(&[json!({"Kind": "service-intentions", "Name": "db", "Sources": sources})])
+    };
+    let apply = format!("apply -token {MANAGEMENT}");
+    let printed = allowing(&["billing", "job", "web"]).check(&node, &apply, 0, "1 to create");
+    assert!(!printed.contains("warning"), "{printed}");
+
+    for caller in ["billing", "web"] {
+        let summary = json!({"Caller": caller, "Process": "p", "PeriodMs": 5000,
+            "Services": [{"Service": "db", "Calls": 7}]});
+        let _ = http.put_json("/v1/traffic", &summary).ok();
+    }
+
+    let rules = allowing(&["web"]);
+    for (flags, code) in [(" -dry-run", 8), ("", 0)] {
+        let warning = "warning: this denies billing, which calls db now\n\
+                       warning: this denies job, which may call db now, but has not lately\n";
+        let printed = rules.check(&node, &format!("{apply}{flags}"), code, warning);
+        assert_eq!(printed.matches("warning").count(), 2, "{printed}");
+    }
+}
+
+#[test]
+fn a_rule_that_leads_to_no_instance_is_said_in_words() {
+    let node = Node::dev();
+    for (name, port) in [("web", 1), ("spare", 1)] {
+        let instance = json!({"Name": name, "Port": port});
+        let _ = node
+            .http
+            .put_json("/v1/agent/service/register", &instance)
+            .ok();
+    }
+    let all_http =
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+    let subsets = json!({"Kind": "service-resolver", "Name": "web", "Subsets": {
+        "old": {"Filter": "Service.Port == 1"}, "new": {"Filter": "Service.Port == 2"}}});
+    let split = |weight: u8| {
+        json!({"Kind": "service-splitter", "Name": "web", "Splits": [
+            {"Weight": 100 - weight, "ServiceSubset": "old"}, {"Weight": weight, "ServiceSubset": "new"}]})
+    };
+    let route = json!({"Kind": "service-router", "Name": "web", "Routes": [
+        {"Match": {"HTTP": {"PathPrefix": "/a"}}, "Destination": {"Service": "admin"}}]});
+    let failover = json!({"Kind": "service-resolver", "Name": "admin", "Failover": {"*": {"Service": "spare"}}});
+
+    for (entries, expected) in [
+        (
+            vec![subsets.clone(), split(10)],
+            "this sends 10 % of the calls for web to the subset new of web, which has no usable instance",
+        ),
+        (
+            vec![subsets.clone(), split(0)],
+            "the subset new of web has no usable instance",
+        ),
+        (
+            vec![route.clone()],
+            "this sends the calls of route 1 for web to admin, which has no usable instance",
+        ),
+        (vec![route.clone(), failover], ""),
+        (
+            vec![resolver("later", "a"), splitter("later", "later", "a")],
+            "",
+        ),
+    ] {
+        let rules = Rules::of(&[entries, vec![all_http.clone()]].concat());
+        let printed = rules.check(&node, "apply -dry-run", 8, "");
+        let warnings = printed
+            .lines()
+            .filter_map(|it| it.strip_prefix("warning: "));
+        assert_eq!(String::from_iter(warnings), expected);
+    }
+
+    // What has led nowhere before is no news.
+    Rules::of(&[all_http.clone(), route.clone()]).check(&node, "apply", 0, "route 1");
+    let printed = Rules::of(&[all_http, route, resolver("web", "a")]).check(&node, "apply", 0, "");
+    assert!(!printed.contains("warning"), "{printed}");
+}
+
+#[test]
+fn the_list_of_intentions_shows_permissions() {
+    let node = Node::dev();
+    let permissions = json!([
+        {"Action": "deny", "HTTP": {"PathExact": "/admin"}},
+        {"Action": "allow", "HTTP": {"PathPrefix": "/api", "Methods": ["GET", "HEAD"],
+            "Header": [{"Name": "x-key", "Exact": "secret"}]}},
+    ]);
+    let entry = json!({"Kind": "service-intentions", "Name": "web",
+        "Sources": [{"Name": "shop", "Permissions": permissions}, {"Name": "*", "Action": "deny"}]});
+    Rules::of(&[defaults("web", "http"), entry]).check(&node, "apply", 0, "");
+
+    let listed = run(&node, "intention list").stdout;
+    assert_eq!(
+        Vec::from_iter(listed.split_whitespace()).join(" "),
+        "ID Source Action Destination Precedence Permissions \
+         shop permissions web 9 deny /admin; allow GET,HEAD /api* by header x-key * deny web 8"
+    );
 }
 
 #[test]

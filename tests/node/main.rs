@@ -15,6 +15,7 @@ mod api;
 mod configuration;
 mod conformance;
 mod consul_files;
+mod image_variables;
 mod malformed;
 mod mesh;
 mod operation;

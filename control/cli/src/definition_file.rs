@@ -1,6 +1,8 @@
 //! Reads a file with services or a config entry.
 
+use callboard_common::entry_protocols::unknown_protocols;
 use callboard_proto::api::loose;
+use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::hcl;
 use serde_json::Value;
 
@@ -22,29 +24,16 @@ pub(crate) fn read(path: &str, context: &str) -> Result<Value, Failure> {
 /// The likely mistakes in a definition that a server accepts all the same, as Consul does.
 pub(crate) fn warnings(definition: &Value) -> Vec<String> {
     let mut warnings = loose::mistaken_durations(definition);
-    warnings.extend(unknown_protocol(definition));
+    // A file with services is no entry, and the server names the faults of a wrong one.
+    if let Ok(entry) = ConfigEntry::decode(definition.to_string().as_bytes()) {
+        warnings.extend(unknown_protocols(&entry));
+    }
     warnings
-}
-
-fn unknown_protocol(entry: &Value) -> Option<String> {
-    let protocol = match field(entry, "Kind")? {
-        "service-defaults" => field(entry, "Protocol")?,
-        "proxy-defaults" => field(member(entry, "Config")?, "protocol")?,
-        _ => return None,
-    };
-    let is_known = ["", "tcp", "http", "http2", "grpc"]
-        .iter()
-        .any(|known| known.eq_ignore_ascii_case(protocol));
-    (!is_known).then(|| format!("the protocol {protocol:?} is none of tcp, http, http2 and grpc"))
 }
 
 /// A string in a definition, whose names can be in any case.
 pub(crate) fn field<'a>(definition: &'a Value, name: &str) -> Option<&'a str> {
-    member(definition, name)?.as_str()
-}
-
-fn member<'a>(definition: &'a Value, name: &str) -> Option<&'a Value> {
     let mut fields = definition.as_object()?.iter();
     let (_, value) = fields.find(|(key, _)| key.eq_ignore_ascii_case(name))?;
-    Some(value)
+    value.as_str()
 }

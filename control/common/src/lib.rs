@@ -9,13 +9,14 @@
 //! | the HTTP API | [`target`], [`responses`], [`watch`], [`exec`], [`event_filter`] |
 //! | other programs | [`consul`], [`consul_client`], [`dns_probe`], [`envoy`], [`grpc_rules`], [`kubernetes`] |
 //! | this host | [`child_process`], [`commit`], [`private_files`], [`tls`] |
-//! | people | [`text`] |
+//! | people | [`text`], [`entry_protocols`] |
 
 pub mod child_process;
 pub mod commit;
 pub mod consul;
 pub mod consul_client;
 pub mod dns_probe;
+pub mod entry_protocols;
 pub mod envoy;
 pub mod event_filter;
 pub mod exec;

@@ -16,6 +16,7 @@ use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, Route};
+use callboard_proto::instance::UDP_META;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -465,6 +466,9 @@ fn why_not(
             .map(|subset| subset.name())
             .collect();
         return format!("not in subset {}", names.join(" or "));
+    }
+    if endpoint.meta().contains_key(UDP_META) {
+        return "its port is one of UDP".to_owned();
     }
     if endpoint.weight_effective() == 0 {
         return "drained: its weight is 0".to_owned();

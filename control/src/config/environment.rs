@@ -3,6 +3,7 @@
 //!
 //! Callboard's own variables (`CALLBOARD_…`) are declared with the flags.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -26,6 +27,8 @@ pub(super) struct Environment {
     /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability
     /// itself.
     pub(super) privileged_ports: bool,
+    /// The other variables that begin with `CONSUL_`, with their values.
+    pub(super) ignored: BTreeMap<String, String>,
     /// The container, if it is one of our image.
     pub(super) image: Option<Image>,
 }
@@ -33,11 +36,8 @@ pub(super) struct Environment {
 impl Environment {
     /// Reads the environment of this process.
     pub(super) fn read() -> Result<Environment, ConfigError> {
-        let variable = |name| {
-            std::env::var(name)
-                .ok()
-                .filter(|text| !text.trim().is_empty())
-        };
+        let mut all = consuls_variables();
+        let mut variable = |name| all.remove(name);
         let image = Image::read()?;
         let default_config_dir = image.as_ref().and_then(|_| Image::config_dir());
 
@@ -50,6 +50,7 @@ impl Environment {
                 .map(PathBuf::from)
                 .or(default_config_dir),
             privileged_ports: variable("CONSUL_ALLOW_PRIVILEGED_PORTS").is_some(),
+            ignored: all,
             image,
         })
     }
@@ -66,4 +67,12 @@ impl Environment {
             "data_dir": self.data_dir,
         })
     }
+}
+
+/// An empty variable counts as unset.
+fn consuls_variables() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .filter(|(name, value)| name.starts_with("CONSUL_") && !value.trim().is_empty())
+        .collect()
 }

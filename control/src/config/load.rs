@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::error::{ConfigError, Origin};
 use super::flags::AgentFlags;
 use super::settings::Config;
-use super::{environment, host, resolve};
+use super::{environment, host, ignored_variables, resolve};
 
 impl Config {
     /// Validates configuration files without starting a node.
@@ -35,6 +35,8 @@ impl Config {
         let host = host::Host::read().map_err(ConfigError::Host)?;
         let environment = environment::Environment::read()?;
         let sources = resolve::gather(flags, &environment)?;
-        resolve::resolve(flags, sources, &host)
+        let mut config = resolve::resolve(flags, sources, &host)?;
+        ignored_variables::name_in(&mut config, &environment.ignored);
+        Ok(config)
     }
 }

@@ -19,6 +19,7 @@ mod file;
 mod flags;
 mod history;
 mod host;
+mod ignored_variables;
 mod image;
 mod limits;
 mod load;

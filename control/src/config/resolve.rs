@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use callboard_cluster::join_command::command_line;
+use callboard_common::entry_protocols::unknown_protocols;
 use callboard_proto::api::session::{TTL_MAX, TTL_MIN};
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::definition::OUTPUT_MAX;
@@ -178,10 +179,11 @@ pub(super) fn resolve(
         auto_reload: file.auto_reload_config.unwrap_or(false),
         acl: file.acl.resolve()?,
         telemetry: TelemetrySettings::resolve(file.telemetry, host.name.clone()),
-        config_entries: entries(&file.config_entries.bootstrap)?,
+        config_entries: entries(&file.config_entries.bootstrap, &mut warnings)?,
         dns: file.dns_config,
         notes,
         warnings,
+        unmet_variables: Vec::new(),
     })
 }
 
@@ -355,15 +357,19 @@ fn node_meta(pairs: &BTreeMap<String, String>) -> Result<callboard_proto::text::
 }
 
 /// The config entries that are created in a new cluster.
-fn entries(given: &[serde_json::Value]) -> Result<Vec<ConfigEntry>, ConfigError> {
-    let read = |(place, value): (usize, &serde_json::Value)| {
+fn entries(
+    given: &[serde_json::Value],
+    warnings: &mut Vec<String>,
+) -> Result<Vec<ConfigEntry>, ConfigError> {
+    let mut entries = Vec::new();
+    for (place, value) in given.iter().enumerate() {
+        let key = format!("config_entries.bootstrap[{place}]");
         let entry = ConfigEntry::parse(value.to_string().as_bytes());
-        entry.map_err(|error| {
-            invalid(
-                &format!("config_entries.bootstrap[{place}]"),
-                error.to_string(),
-            )
-        })
-    };
-    given.iter().enumerate().map(read).collect()
+        let entry = entry.map_err(|error| invalid(&key, error.to_string()))?;
+
+        let unknown = unknown_protocols(&entry).into_iter();
+        warnings.extend(unknown.map(|sentence| format!("{key}: {sentence}")));
+        entries.push(entry);
+    }
+    Ok(entries)
 }

@@ -23,6 +23,7 @@ use callboard_proto::check::CALLERS_VERDICT;
 use callboard_proto::config_entry::compile::CompileRequest;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
 use callboard_proto::filter::Filter;
+use callboard_proto::instance::UDP_META;
 use callboard_proto::spill::{self, Capacity};
 use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName, ports};
@@ -456,7 +457,7 @@ impl Feed {
             }
             let is_in_subset = target.subset.filter.is_empty()
                 || filter.matches(&service_entry(registry, node, instance, datacenter));
-            if port == 0 || !is_in_subset {
+            if port == 0 || !is_in_subset || instance.meta.get(UDP_META).is_some() {
                 continue;
             }
 

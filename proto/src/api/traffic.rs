@@ -3,11 +3,13 @@
 //! A field that is added later needs a default, because processes and nodes are upgraded
 //! separately.
 
+mod containers;
 mod failures;
 pub mod latencies;
 mod process;
 mod route;
 
+pub use containers::{CONTAINER_TEXT_MAX, CONTAINERS_MAX, ContainerHost, RefusedContainer};
 pub use failures::{FAILURES_MAX, FailureCount};
 pub use process::{ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
@@ -84,6 +86,9 @@ pub struct TrafficSummary {
     /// Present for an edge or a worker, and when an application of `run` has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub life: Option<ProcessLife>,
+    /// Present if the process registers containers, and has refused some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub containers: Option<ContainerHost>,
 }
 
 /// What the operator of an edge has to keep up. Its texts are printable ASCII.

@@ -8,7 +8,7 @@ use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
 use callboard_proto::condition::{Cause, Condition};
-use callboard_proto::instance::STARTED_META;
+use callboard_proto::instance::{STARTED_META, UDP_META};
 
 use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::load::PROBE_META;
@@ -119,6 +119,10 @@ fn with_status(mut endpoint: Endpoint, entry: &ServiceEntry) -> Endpoint {
             return endpoint.weighted(0, 0).with_health(Health::Critical);
         }
     };
+
+    if entry.service.meta.get(UDP_META).is_some() {
+        return endpoint.weighted(0, 0).with_health(health);
+    }
 
     let weights = &entry.service.weights;
     endpoint

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 /// The response to `GET /containers/ID/json`. Go writes empty lists and maps as null.
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Container {
     name: String,
@@ -17,7 +17,7 @@ pub(super) struct Container {
     pub(super) network_settings: NetworkSettings,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct State {
     status: String,
@@ -26,13 +26,13 @@ pub(super) struct State {
     health: Option<Health>,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Health {
     status: String,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Config {
     image: String,
@@ -43,7 +43,7 @@ pub(super) struct Config {
     stop_signal: Option<String>,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct NetworkSettings {
     pub(super) ports: Option<BTreeMap<String, Option<Vec<Binding>>>>,
@@ -51,7 +51,7 @@ pub(super) struct NetworkSettings {
 }
 
 /// Where a port is published.
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Binding {
     pub(super) host_ip: String,
@@ -59,7 +59,7 @@ pub(super) struct Binding {
 }
 
 /// The addresses in one network; each may be empty.
-#[derive(Clone, Deserialize)]
+#[derive(PartialEq, Deserialize)]
 pub(super) struct Attachment {
     #[serde(rename = "IPAddress", default)]
     pub(super) ipv4: String,

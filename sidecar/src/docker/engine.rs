@@ -2,6 +2,8 @@
 //!
 //! The paths name no version of the API, because engines drop old ones.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use callboard::http::StreamedResponse;
@@ -20,7 +22,11 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const EVENT_FILTER: &str = r#"{"type": ["container", "network"], "event": ["start", "kill", "die",
     "pause", "unpause", "rename", "health_status", "connect", "disconnect"]}"#;
 
-pub(super) struct Engine(Client);
+pub(super) struct Engine {
+    client: Client,
+    /// None with a proxy over TCP.
+    socket: Option<PathBuf>,
+}
 
 #[derive(Deserialize)]
 pub(super) struct Info {
@@ -48,9 +54,17 @@ impl Engine {
             .watch_thread(false)
             .request_timeout(TIMEOUT);
         let client = builder.server(address).build();
-        client
-            .map(Engine)
-            .map_err(|error| Error::Docker(error.into()))
+        Ok(Engine {
+            client: client.map_err(|error| Error::Docker(error.into()))?,
+            socket: url.strip_prefix("unix://").map(PathBuf::from),
+        })
+    }
+
+    /// Whether the path leads to a socket that was deleted. A mount keeps the file that it was made
+    /// with, so it never leads to the new socket of a restarted engine.
+    pub(super) fn has_dead_socket(&self) -> bool {
+        let file = self.socket.as_ref().and_then(|path| path.metadata().ok());
+        file.is_some_and(|file| file.nlink() == 0)
     }
 
     pub(super) async fn info(&self) -> Result<Info, Cause> {
@@ -80,7 +94,7 @@ impl Engine {
     pub(super) async fn events(&self) -> Result<Events, Cause> {
         let target = format!("/events?since=1&filters={}", escape(EVENT_FILTER));
         let response = self
-            .0
+            .client
             .raw()
             .request_streamed(Method::GET, &target, "", TIMEOUT)
             .await?;
@@ -94,7 +108,7 @@ impl Engine {
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Cause> {
-        let response = self.0.raw().request(Method::GET, path, "").await?;
+        let response = self.client.raw().request(Method::GET, path, "").await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use callboard::{Client, ClientBuilder};
 
 use super::address::Addressing;
+use super::labels::MetaSource;
 use crate::error::Error;
 
 /// The settings for [`register_containers`](crate::register_containers).
@@ -48,7 +49,11 @@ pub struct DockerFlags {
     #[arg(long, value_name = "NAME", conflicts_with = "network")]
     node: Option<String>,
 
-    /// Time for which the instances stay in service without this process
+    /// Sources of metadata, such as SERVICE_VERSION; every caller can read it
+    #[arg(long, value_name = "SOURCE", default_value = "all")]
+    pub(super) meta_from: MetaSource,
+
+    /// Time for which the instances stay in service without this process or the engine
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = ttl)]
     pub(super) ttl: Duration,
 }

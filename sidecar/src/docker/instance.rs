@@ -5,14 +5,15 @@ use std::time::UNIX_EPOCH;
 
 use callboard_proto::api::valid::validate_meta;
 use callboard_proto::definition::CheckDefinition;
-use callboard_proto::instance::STARTED_META;
+use callboard_proto::instance::{STARTED_META, UDP_META};
 use callboard_proto::name::ServiceName;
+use tokio::time::Instant;
 
 use super::address::{Address, Addressing, Port};
 use super::check;
 use super::container::{Condition, Container};
-use super::follow::Host;
-use super::labels::{Keys, Label, Labels, ask_for_registration};
+use super::follow::{Host, Known};
+use super::labels::{Keys, Label, Labels, MetaSource, ask_for_registration};
 
 /// One labelled port of a container.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +30,13 @@ pub(super) struct Instance {
     pub(super) check: Option<CheckDefinition>,
 }
 
+/// How the containers of a host become instances.
+pub(super) struct Settings {
+    pub(super) host_name: String,
+    pub(super) addressing: Addressing,
+    pub(super) meta_from: MetaSource,
+}
+
 /// What the containers of a host ask for.
 #[derive(Default)]
 pub(super) struct Wanted {
@@ -36,19 +44,29 @@ pub(super) struct Wanted {
     pub(super) instances: BTreeMap<String, (Instance, Condition)>,
     /// The name of a container, and why it or one of its ports is not registered.
     pub(super) refused: BTreeSet<(String, String)>,
+    /// Whether no other container runs.
+    pub(super) is_complete: bool,
 }
 
 impl Wanted {
-    /// Returns `None` while the containers are not known.
-    pub(super) fn on(host: &Host, host_name: &str, addressing: &Addressing) -> Option<Wanted> {
+    pub(super) fn on(host: &Host, settings: &Settings, now: Instant) -> Wanted {
         // Of two containers with one ID, the one that already serves keeps it.
-        let mut containers: Vec<_> = host.containers.as_ref()?.iter().collect();
-        containers.sort_by_key(|(_, container)| container.state.started_at);
+        let mut containers: Vec<_> = host.containers.iter().collect();
+        containers.sort_by_key(|(_, known)| known.container.state.started_at);
 
-        let mut wanted = Wanted::default();
-        for (id, container) in containers {
-            let condition = container.condition(host.signals.get(id));
-            for instance in instances(container, host_name, addressing) {
+        let mut wanted = Wanted {
+            is_complete: host.is_complete,
+            ..Wanted::default()
+        };
+        for (id, Known { container, expires }) in containers {
+            let mut condition = container.condition(host.signals.get(id));
+            if now >= *expires && condition != Condition::Stopping {
+                condition = Condition::Unfit(
+                    "the Docker engine has not confirmed within the TTL that the container runs",
+                );
+            }
+
+            for instance in instances(container, settings) {
                 let added = instance.and_then(|instance| wanted.add(instance, condition));
 
                 // A container that ends loses its addresses first.
@@ -59,7 +77,7 @@ impl Wanted {
                 }
             }
         }
-        Some(wanted)
+        wanted
     }
 
     fn add(&mut self, instance: Instance, condition: Condition) -> Result<(), String> {
@@ -76,11 +94,8 @@ impl Wanted {
 }
 
 /// Returns an instance for each labelled port, or the reason against it.
-fn instances(
-    container: &Container,
-    host_name: &str,
-    addressing: &Addressing,
-) -> Vec<Result<Instance, String>> {
+fn instances(container: &Container, settings: &Settings) -> Vec<Result<Instance, String>> {
+    let addressing = &settings.addressing;
     let labels = match Labels::of(container) {
         _ if container.is_one_off() => return Vec::new(),
         Ok(labels) => labels,
@@ -117,8 +132,7 @@ fn instances(
 
     let source = Source {
         container,
-        host_name,
-        addressing,
+        settings,
         has_several_ports: ports.len() > 1,
     };
     ports
@@ -137,21 +151,25 @@ fn is_ignored(keys: &Keys<'_>) -> bool {
 /// What the instances of one container have in common.
 struct Source<'a> {
     container: &'a Container,
-    host_name: &'a str,
-    addressing: &'a Addressing,
+    settings: &'a Settings,
     has_several_ports: bool,
 }
 
 impl Source<'_> {
     fn instance(&self, port: Port, mut keys: Keys<'_>) -> Result<Instance, String> {
         let container = self.container;
-        let address = self.addressing.for_callers(container, port)?;
-        let target = self.addressing.for_checks(container, port)?;
+        let Settings {
+            host_name,
+            addressing,
+            meta_from,
+        } = self.settings;
+        let address = addressing.for_callers(container, port)?;
+        let target = addressing.for_checks(container, port)?;
         let needs_check = !container.has_health_check() && !port.is_udp;
         let check = check::take(&mut keys, &target, needs_check)?;
 
         let service = self.service(port, keys.remove("name"))?;
-        let mut id = format!("{}:{}:{}", self.host_name, container.name(), port.number);
+        let mut id = format!("{host_name}:{}:{}", container.name(), port.number);
         let mut tags = keys
             .remove("tags")
             .map(|tags| tags.items())
@@ -166,13 +184,17 @@ impl Source<'_> {
 
         // The remaining keys are metadata.
         keys.remove("ignore");
-        let secrets = keys.extract_if(.., |_, label| label.seems_secret());
+        let secrets = keys.extract_if(.., |_, label| label.is_withheld(*meta_from));
         let withheld = secrets.map(|(_, label)| label.name.to_owned()).collect();
         let mut meta: BTreeMap<_, _> = keys
             .into_iter()
             .map(|(key, label)| (key, label.value.to_owned()))
             .collect();
         validate_meta("metadata", &meta).map_err(|error| error.0)?;
+
+        if port.is_udp {
+            meta.insert(UDP_META.to_owned(), "true".to_owned());
+        }
 
         // Slow start counts from the start of the container, not from that of this process.
         let started = container.state.started_at.duration_since(UNIX_EPOCH);

@@ -4,18 +4,16 @@
 use std::collections::BTreeMap;
 
 use super::container::Container;
+use super::secrets::seems_secret;
 
-/// A variable with one of these in its name does not become metadata, which every caller can read.
-const SECRET_WORDS: [&str; 8] = [
-    "auth",
-    "credential",
-    "key",
-    "pass",
-    "private",
-    "pwd",
-    "secret",
-    "token",
-];
+/// What may become metadata, which every caller can read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum MetaSource {
+    /// Labels, and variables that do not look like secrets
+    All,
+    /// Labels only
+    Labels,
+}
 
 /// One label or variable.
 #[derive(Clone, Copy)]
@@ -38,11 +36,9 @@ impl Label<'_> {
         !["false", "no", "0"].contains(&&*self.value.to_ascii_lowercase())
     }
 
-    pub(super) fn seems_secret(&self) -> bool {
-        let name = self.name.to_ascii_lowercase();
-        let is_url_with_user = self.value.contains("://") && self.value.contains('@');
-        self.is_variable
-            && (is_url_with_user || SECRET_WORDS.iter().any(|word| name.contains(word)))
+    /// Whether it is kept out of the metadata.
+    pub(super) fn is_withheld(&self, source: MetaSource) -> bool {
+        self.is_variable && (source == MetaSource::Labels || seems_secret(self.name, self.value))
     }
 
     /// Splits the value at commas. `\,` stands for a comma.

@@ -16,8 +16,8 @@ pub(super) async fn keep_removing(
     registrar: &Registrar,
     mut wanted: watch::Receiver<Wanted>,
 ) -> Infallible {
-    // Before the first list, every row would look like a leftover.
-    if wanted.changed().await.is_err() {
+    // Before that, the row of a running container would look like a leftover.
+    if wanted.wait_for(|wanted| wanted.is_complete).await.is_err() {
         return std::future::pending().await;
     }
 

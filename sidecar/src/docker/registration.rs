@@ -1,12 +1,14 @@
 //! Holds the SDK's registration of one instance, for as long as its container runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::check::{Context, probe};
-use callboard::registration::InProcessCheck;
+use callboard::registration::{InProcessCheck, Phase};
 use callboard::{CheckStatus, Client, Drain, Registered, Service};
 use callboard_proto::definition::CheckDefinition;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -32,6 +34,16 @@ pub(super) struct Registrar {
     pub(super) checks: Context,
     /// Cancelled when this process ends, which leaves the instances to the next one.
     pub(super) leaving: CancellationToken,
+    /// By the ID of the instance, once the registry has responded.
+    pub(super) standings: Mutex<BTreeMap<String, Standing>>,
+}
+
+/// What the registry has last said to a registration.
+#[derive(PartialEq)]
+pub(super) enum Standing {
+    Confirmed,
+    /// With its reason.
+    Refused(String),
 }
 
 impl Registrar {
@@ -56,7 +68,7 @@ impl Registrar {
             Ok(registered) => registered,
             Err(error) => {
                 error!(container, %error, "could not register a container");
-                return;
+                return self.note(id, Standing::Refused(error.to_string()));
             }
         };
 
@@ -65,6 +77,7 @@ impl Registrar {
             () = report_until_stopped(&registered, &mut conditions) => {}
             () = self.leaving.cancelled() => return registered.hand_over().await,
             never = log_statuses(&registered, instance) => match never {},
+            never = self.note_standings(&registered, id) => match never {},
         }
 
         info!(container, id, "container stops; the instance gets no calls");
@@ -77,6 +90,25 @@ impl Registrar {
         if registered.drain_with(STOP, ended).await.deregistered {
             info!(container, id, "instance deregistered");
         }
+    }
+
+    async fn note_standings(&self, registered: &Registered, id: &str) -> std::convert::Infallible {
+        let mut noted = Phase::Registering;
+        loop {
+            let state = registered.wait_for(|state| state.phase != noted).await;
+            noted = state.phase;
+            match (state.phase, state.error) {
+                (Phase::Registered, _) => self.note(id, Standing::Confirmed),
+                (Phase::Refused, Some(error)) => {
+                    self.note(id, Standing::Refused(error.to_string()))
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn note(&self, id: &str, standing: Standing) {
+        self.standings.lock().insert(id.to_owned(), standing);
     }
 
     async fn describe(&self, instance: &Instance) -> Service {

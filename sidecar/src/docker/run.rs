@@ -1,11 +1,13 @@
 //! Starts and ends the registrations, as the containers come and go.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::check::Context;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -14,9 +16,9 @@ use super::container::Condition;
 use super::engine::Engine;
 use super::flags::DockerFlags;
 use super::follow::{Host, follow};
-use super::instance::{Instance, Wanted};
-use super::leftovers;
+use super::instance::{Instance, Settings, Wanted};
 use super::registration::Registrar;
+use super::{leftovers, refusals};
 use crate::error::Error;
 
 /// How long the end of this process waits for its requests to the registry.
@@ -26,7 +28,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// for the next process, until their TTL ends.
 ///
 /// # Errors
-/// When a setting is invalid, or the engine does not respond at the start.
+/// When a setting is invalid, when the engine does not respond at the start, or when its mounted
+/// socket is dead.
 pub async fn register_containers(flags: DockerFlags, stop: impl Future) -> Result<(), Error> {
     let client = flags.control_client()?;
     let engine = Engine::new(&flags.engine)?;
@@ -47,30 +50,25 @@ pub async fn register_containers(flags: DockerFlags, stop: impl Future) -> Resul
         ttl: flags.ttl,
         checks: Context::new(),
         leaving: CancellationToken::new(),
+        standings: parking_lot::Mutex::default(),
     });
-
-    let (host, mut changes) = watch::channel(Host::default());
-    let (wanted, for_leftovers) = watch::channel(Wanted::default());
-    let mut tasks = Tasks::default();
-    let registering = async {
-        while changes.changed().await.is_ok() {
-            let Some(new) = Wanted::on(&changes.borrow(), &info.name, &addressing) else {
-                continue;
-            };
-            for (container, reason) in new.refused.difference(&wanted.borrow().refused) {
-                warn!(container, reason, "container not registered");
-            }
-            tasks.adjust(&new, &registrar);
-            wanted.send_replace(new);
-        }
+    let settings = Settings {
+        host_name: info.name,
+        addressing,
+        meta_from: flags.meta_from,
     };
 
-    tokio::select! {
-        never = follow(&engine, &host) => match never {},
-        never = leftovers::keep_removing(&registrar, for_leftovers) => match never {},
-        () = registering => {}
-        _ = stop => {}
-    }
+    let (host, changes) = watch::channel(Host::default());
+    let wanted = watch::Sender::new(Wanted::default());
+    let mut tasks = Tasks::default();
+    let reporting = refusals::keep_reporting(&registrar, &settings.host_name, wanted.subscribe());
+    let outcome = tokio::select! {
+        cause = follow(&engine, flags.ttl, &host) => Err(Error::Docker(cause)),
+        never = tasks.follow(changes, &settings, &registrar, &wanted) => match never {},
+        never = leftovers::keep_removing(&registrar, wanted.subscribe()) => match never {},
+        never = reporting => match never {},
+        _ = stop => Ok(()),
+    };
 
     info!(ttl = ?flags.ttl, "stopping; the instances stay until their TTL ends");
     registrar.leaving.cancel();
@@ -80,7 +78,7 @@ pub async fn register_containers(flags: DockerFlags, stop: impl Future) -> Resul
     {
         warn!("the registry does not respond; stopping without it");
     }
-    Ok(())
+    outcome
 }
 
 /// The tasks of the registrations, by the IDs of their instances.
@@ -93,7 +91,34 @@ struct Tasks {
 }
 
 impl Tasks {
+    /// Adjusts the tasks whenever a container changes, or what is known of one expires.
+    async fn follow(
+        &mut self,
+        mut changes: watch::Receiver<Host>,
+        settings: &Settings,
+        registrar: &Arc<Registrar>,
+        wanted: &watch::Sender<Wanted>,
+    ) -> Infallible {
+        loop {
+            let now = Instant::now();
+            let new = Wanted::on(&changes.borrow_and_update(), settings, now);
+            for (container, reason) in new.refused.difference(&wanted.borrow().refused) {
+                warn!(container, reason, "container not registered");
+            }
+            self.adjust(&new, registrar);
+            wanted.send_replace(new);
+
+            let expiry = changes.borrow().next_expiry(now);
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                () = tokio::time::sleep_until(expiry.unwrap_or(now + registrar.ttl)) => {}
+            }
+        }
+    }
+
     fn adjust(&mut self, wanted: &Wanted, registrar: &Arc<Registrar>) {
+        let is_wanted = |id: &String| wanted.instances.contains_key(id);
+        registrar.standings.lock().retain(|id, _| is_wanted(id));
         self.ends.retain(|_, end| !end.is_cancelled());
         self.held.retain(|id, (held, conditions)| {
             wanted
@@ -119,7 +144,8 @@ impl Tasks {
         for variable in &instance.withheld {
             info!(
                 container = instance.container,
-                variable, "variable may be a secret; it is left out of the metadata"
+                variable,
+                "variable may be a secret; it is left out of the metadata, unlike a label"
             );
         }
 

@@ -2,16 +2,18 @@
 
 use callboard_proto::definition::Probe;
 use serde_json::{Value, json};
+use tokio::time::{Duration, Instant};
 
 use super::address::Addressing;
-use super::follow::Host;
-use super::instance::{Instance, Wanted};
+use super::follow::{Host, Known};
+use super::instance::{Instance, Settings, Wanted};
+use super::labels::MetaSource;
 
 /// `tests/install/docker/recording.rs` has the containers, and records this file.
 const RECORDED: &str = include_str!("recorded.jsonl");
 
 /// What a recorded container asks for with these labels. A leading `$` makes one a variable.
-fn wanted(service: &str, addressing: &Addressing, labels: &str) -> Wanted {
+fn wanted_with(service: &str, settings: &Settings, labels: &str) -> Wanted {
     let scene: Value = serde_json::from_str(RECORDED.lines().next().unwrap()).unwrap();
     let name = format!("/callboard-trial-{service}-1");
     let mut inspected = scene["inspected"].as_array().unwrap().iter();
@@ -29,17 +31,34 @@ fn wanted(service: &str, addressing: &Addressing, labels: &str) -> Wanted {
         container["Config"]["Labels"][format!("SERVICE_{key}")] = value.into();
     }
 
+    let now = Instant::now();
+    let known = Known {
+        container: serde_json::from_value(container).unwrap(),
+        expires: now + Duration::from_secs(60),
+    };
     let host = Host {
-        containers: Some([(name, serde_json::from_value(container).unwrap())].into()),
+        containers: [(name, known)].into(),
         ..Host::default()
     };
-    Wanted::on(&host, "h1", addressing).unwrap()
+    Wanted::on(&host, settings, now)
+}
+
+fn settings(addressing: Addressing) -> Settings {
+    Settings {
+        host_name: "h1".to_owned(),
+        addressing,
+        meta_from: MetaSource::All,
+    }
+}
+
+fn wanted(service: &str, addressing: Addressing, labels: &str) -> Wanted {
+    wanted_with(service, &settings(addressing), labels)
 }
 
 fn published(service: &str, labels: &str) -> Wanted {
     wanted(
         service,
-        &Addressing::Published("10.0.0.5".to_owned()),
+        Addressing::Published("10.0.0.5".to_owned()),
         labels,
     )
 }
@@ -120,9 +139,35 @@ fn other_keys_are_metadata_unless_they_seem_secret() {
 }
 
 #[test]
+fn metadata_can_come_from_labels_only() {
+    let mut settings = settings(Addressing::Published("10.0.0.5".to_owned()));
+    settings.meta_from = MetaSource::Labels;
+    let instance = only(wanted_with(
+        "web",
+        &settings,
+        "$NAME=a $TAGS=b $REGION=eu ZONE=z",
+    ));
+
+    assert_eq!((&*instance.service, &*instance.tags[0]), ("a", "b"));
+    assert!(instance.meta.keys().eq(["callboard-started", "zone"]));
+    assert_eq!(instance.withheld, ["SERVICE_REGION"]);
+}
+
+#[test]
+fn only_a_udp_port_is_marked_as_one() {
+    let is_marked = |labels| {
+        only(published("several", labels))
+            .meta
+            .contains_key("callboard-udp")
+    };
+    assert!(is_marked("53_NAME=a"));
+    assert!(!is_marked("80_NAME=a TAGS=udp"));
+}
+
+#[test]
 fn a_check_goes_to_the_container_itself() {
     let network = Addressing::Network("callboard-trial_default".to_owned());
-    let inner = only(wanted("several", &network, "80_NAME=a")).address;
+    let inner = only(wanted("several", network, "80_NAME=a")).address;
     assert_eq!(inner.port, 80);
     let probe = |container, labels| Some(only(published(container, labels)).check?.probe);
 
@@ -142,7 +187,7 @@ fn a_check_goes_to_the_container_itself() {
 
 #[test]
 fn a_container_outside_the_network_is_named_with_its_own() {
-    let wanted = wanted("web", &Addressing::Network("default".to_owned()), "NAME=a");
+    let wanted = wanted("web", Addressing::Network("default".to_owned()), "NAME=a");
     let (_, reason) = wanted.refused.first().unwrap();
     assert!(reason.ends_with("[callboard-trial_default]"), "{reason}");
 }

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
@@ -21,6 +22,8 @@ struct State {
     events: String,
     subscribers: Vec<UnixStream>,
     is_away: bool,
+    /// The end of the name of a container whose requests get no response, and those requests.
+    stuck: Option<(String, Vec<UnixStream>)>,
     /// The requests that are not in the recording.
     unknown: Vec<String>,
 }
@@ -33,8 +36,7 @@ impl Engine {
         };
         engine.play(scene);
 
-        let listener =
-            UnixListener::bind(engine.directory.path().join("sock")).expect("binding succeeds");
+        let listener = UnixListener::bind(engine.socket()).expect("binding succeeds");
         let state = Arc::clone(&engine.state);
         std::thread::spawn(move || {
             for client in listener.incoming() {
@@ -45,8 +47,31 @@ impl Engine {
         engine
     }
 
+    pub(super) fn socket(&self) -> PathBuf {
+        self.directory.path().join("sock")
+    }
+
     pub(super) fn url(&self) -> String {
-        format!("unix://{}/sock", self.directory.path().display())
+        format!("unix://{}", self.socket().display())
+    }
+
+    /// Gives a container of this scene a passing `HEALTHCHECK`, so that nothing connects to its
+    /// recorded address.
+    pub(super) fn give_health_check(&self, name: &str) {
+        let mut state = self.state.lock().expect("no thread has panicked");
+        let mut inspected = state.scene["inspected"]
+            .as_array_mut()
+            .expect("a list")
+            .iter_mut();
+        let container =
+            inspected.find(|it| it["Name"].as_str().is_some_and(|it| it.ends_with(name)));
+        container.expect(name)["State"]["Health"] = serde_json::json!({"Status": "healthy"});
+    }
+
+    /// Hangs for one container, as an engine does while that has a stuck mount.
+    pub(super) fn hang_for(&self, name: &str) {
+        let mut state = self.state.lock().expect("no thread has panicked");
+        state.stuck = Some((name.to_owned(), Vec::new()));
     }
 
     /// Goes to a scene, and sends its events.
@@ -86,7 +111,7 @@ impl Engine {
 fn respond(mut client: UnixStream, state: &Mutex<State>) -> std::io::Result<()> {
     let lines = BufReader::new(&client).lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let mut state = state.lock().expect("no thread has panicked");
+    let state = &mut *state.lock().expect("no thread has panicked");
     let Some(request) = head.first().filter(|_| !state.is_away) else {
         return Ok(());
     };
@@ -110,6 +135,16 @@ fn respond(mut client: UnixStream, state: &Mutex<State>) -> std::io::Result<()> 
             None
         }
     };
+
+    let name = body
+        .and_then(|body| body["Name"].as_str())
+        .unwrap_or_default();
+    if let Some((stuck, waiting)) = &mut state.stuck
+        && name.ends_with(&*stuck)
+    {
+        waiting.push(client);
+        return Ok(());
+    }
 
     match body {
         Some(body) => client.write_all(format!("{ok}{body}").as_bytes()),

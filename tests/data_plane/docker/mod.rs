@@ -7,9 +7,10 @@ mod engine;
 use std::process::Command;
 use std::time::Duration;
 
-use callboard_tests::node::Node;
+use callboard_tests::http::Http;
+use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, wait};
+use callboard_tests::{binaries, problems, wait};
 use engine::Engine;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -17,13 +18,17 @@ use serde_json::{Value, json};
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn start(engine: &Engine, node: &Node, address: &str) -> Process {
-    Process::start(
-        Command::new(binaries::sidecar())
-            .args(["docker", "--address", address, "--ttl", "10m"])
-            .args(["--control", &node.http.address.to_string()])
-            .env_clear()
-            .env("DOCKER_HOST", engine.url()),
-    )
+    Process::start(&mut command(&engine.url(), node, address, "10m"))
+}
+
+fn command(engine: &str, node: &Node, address: &str, ttl: &str) -> Command {
+    let mut command = Command::new(binaries::sidecar());
+    command
+        .args(["docker", "--address", address, "--ttl", ttl])
+        .args(["--control", &node.http.address.to_string()])
+        .env_clear()
+        .env("DOCKER_HOST", engine);
+    command
 }
 
 /// Waits until the checks of `web` have these statuses.
@@ -146,4 +151,110 @@ fn a_start_without_the_engine_or_an_address_names_the_cause() {
         assert_eq!(process.wait(LIMIT).code(), Some(code));
         until_logged(&process, cause);
     }
+}
+
+#[test]
+fn a_row_passes_no_longer_than_its_ttl_without_the_engine() {
+    let node = Node::dev();
+    let engine = Engine::at("healthy");
+    let _process = Process::start(&mut command(&engine.url(), &node, "10.0.0.5", "4s"));
+    until_web(&node, &["passing"]);
+
+    engine.set_away(true);
+    wait::until_true("the row to say why it is critical", LIMIT, || {
+        let checks = node.http.get("/v1/health/state/critical").text();
+        checks.contains("the Docker engine has not confirmed")
+    });
+    engine.set_away(false);
+    until_web(&node, &["passing"]);
+}
+
+#[test]
+fn a_container_for_which_the_engine_hangs_delays_no_other() {
+    // A request to the engine may take 20 s.
+    const WITHOUT_WAITING: Duration = Duration::from_secs(15);
+
+    let node = Node::dev();
+    let engine = Engine::at("started");
+    engine.hang_for("several-1");
+    let start_time = std::time::Instant::now();
+    let _process = start(&engine, &node, "10.0.0.5");
+
+    until_web(&node, &["critical"]);
+    engine.play("healthy");
+    until_web(&node, &["passing"]);
+    engine.play("ended");
+    until_web(&node, &[]);
+    assert!(start_time.elapsed() < WITHOUT_WAITING);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_dead_mounted_socket_ends_the_process_so_that_its_container_is_restarted() {
+    use std::os::fd::AsRawFd as _;
+
+    use rustix::fs::{Mode, OFlags, open};
+
+    let node = Node::dev();
+    let engine = Engine::at("healthy");
+    // Like a mount, such a path stays with its file, and it needs no root.
+    let file = open(
+        engine.socket(),
+        OFlags::PATH | OFlags::CLOEXEC,
+        Mode::empty(),
+    )
+    .unwrap();
+    let url = format!(
+        "unix:///proc/{}/fd/{}",
+        std::process::id(),
+        file.as_raw_fd()
+    );
+    let mut process = Process::start(&mut command(&url, &node, "10.0.0.5", "10m"));
+    until_web(&node, &["passing"]);
+
+    engine.set_away(true);
+    std::fs::remove_file(engine.socket()).unwrap();
+    assert_eq!(process.wait(LIMIT).code(), Some(1));
+    until_logged(&process, "the mounted one is dead");
+    until_web(&node, &["passing"]);
+}
+
+#[test]
+fn a_container_with_wrong_labels_is_a_problem_until_it_ends() {
+    let node = Node::client_agent(&[]);
+    let engine = Engine::at("healthy");
+    let _process = start(&engine, &node, "10.0.0.5");
+
+    let problem = problems::until_listed(node.http, "container", "port 81 is ambiguous");
+    let subject = problem["Subject"].as_str().unwrap();
+    assert!(subject.starts_with("container callboard-trial-several-1 on "));
+
+    engine.play("reloaded");
+    wait::until_true("the problem to end", LIMIT, || {
+        problems::listed(node.http, "container").is_none()
+    });
+}
+
+#[test]
+fn a_container_that_the_token_may_not_register_is_a_problem() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::guarded(directory.path(), json!({"default_policy": "deny"}));
+    let http = Http::new(node.http.address).with_token(MANAGEMENT);
+    let identity = json!({"ServiceIdentities": [{"ServiceName": "twice"}]});
+    let token = http.put_json("/v1/acl/token", &identity).ok().json();
+
+    // The port 81 of `several` is ambiguous only among published ports.
+    let engine = Engine::at("healthy");
+    engine.give_health_check("several-1");
+    let _process = Process::start(
+        Command::new(binaries::sidecar())
+            .args(["docker", "--network", "callboard-trial_default"])
+            .args(["--control", &node.http.address.to_string()])
+            .env_clear()
+            .env("DOCKER_HOST", engine.url())
+            .env("CALLBOARD_HTTP_TOKEN", token["SecretID"].as_str().unwrap()),
+    );
+
+    let problem = problems::until_listed(http, "container", "service:write");
+    assert!(problem.to_string().contains("callboard-trial-web-1"));
 }

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
+use callboard_tests::backend::Backend;
 use callboard_tests::node::Node;
 use callboard_tests::wait;
 use serde_json::{Value, json};
@@ -78,4 +79,39 @@ fn a_route_between_instances_of_sidecars_needs_no_further_entry() {
     assert_eq!(call("/"), "web");
     let defaults = node.http.get("/v1/config/service-defaults/api").json();
     assert_eq!(defaults["Protocol"], "http");
+}
+
+#[test]
+fn the_tcp_port_with_the_number_of_a_udp_row_gets_no_call() {
+    let node = Node::dev();
+    let [own, other] = ["own", "other"].map(Backend::start);
+    for (id, backend, meta) in [
+        ("tcp", &own, json!({})),
+        ("udp", &other, json!({"callboard-udp": "true"})),
+    ] {
+        let instance = json!({"Name": "search", "ID": id, "Address": "127.0.0.1",
+            "Port": backend.address.port(), "Meta": meta});
+        let _ = node
+            .http
+            .put_json("/v1/agent/service/register", &instance)
+            .ok();
+    }
+
+    let flags = "--service worker --upstream search,policy=round-robin \
+                 --upstream search,name=raw,protocol=tcp,policy=round-robin";
+    let worker = Run::start(node.http.address, flags);
+    for upstream in ["SEARCH", "RAW"] {
+        for _ in 0..10 {
+            assert_eq!(worker.upstream(upstream).get("/").text(), "own");
+        }
+    }
+    let explained = super::callboard(&node.http, "resolve search -explain");
+    assert!(explained.contains("its port is one of UDP"), "{explained}");
+
+    // Nor as the last resort.
+    let _ = node.http.put("/v1/agent/service/deregister/tcp", "").ok();
+    wait::until_true("calls to fail", LIMIT, || {
+        worker.upstream("SEARCH").get("/").status == 503
+    });
+    assert_eq!(other.requests(), 0);
 }

@@ -114,3 +114,26 @@ fn long_published_ports_outlast_every_restart() {
         "passing passing",
     );
 }
+
+#[test]
+#[ignore = "needs a Docker engine: cargo verify long docker"]
+fn long_a_container_that_ends_after_a_new_socket_leaves_the_catalog() {
+    let engine = Engine::that_may_reboot();
+    engine.save("compose.yaml", PUBLISHED);
+    engine.check(
+        "echo ADDRESS=$(hostname -I | cut -d ' ' -f 1) > .env; docker compose up --detach",
+        "",
+    );
+    engine.until_shown(INSTANCES, "passing passing passing");
+
+    // Only the socket unit makes a new socket.
+    let restart = r#"set -o noclobber; echo '{"live-restore": true}' > /etc/docker/daemon.json
+        systemctl reload docker
+        until docker info | grep 'Live Restore Enabled: true'; do sleep 1; done
+        systemctl stop docker docker.socket; systemctl start docker; rm /etc/docker/daemon.json"#;
+    engine.check(restart, "");
+    engine.check("docker rm --force callboard-trial-web-3", "");
+
+    engine.until_shown(INSTANCES, "passing passing");
+    engine.check("docker compose logs labels", "…the mounted one is dead…");
+}

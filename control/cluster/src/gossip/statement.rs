@@ -56,6 +56,8 @@ pub struct Statement {
     pub lacks_leader: bool,
     /// A server of another cluster that keeps meeting this server.
     pub foreign_server: Option<ForeignServer>,
+    /// Variables that it does not read, and that ask for settings which it lacks.
+    pub unmet_variables: Vec<String>,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -267,7 +269,7 @@ mod tests {
             false,
             0i64,
             "0123abcd",
-            (false, false, None::<u8>),
+            (false, false, None::<u8>, Vec::<u8>::new()),
             8u32,
         ))
         .unwrap();

@@ -12,6 +12,7 @@ use callboard_common::target::Target;
 use callboard_common::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
 use callboard_proto::api::operator::AutopilotHealth;
+use callboard_proto::config_entry::ConfigEntry;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -19,7 +20,7 @@ use super::catalog::CatalogHealth;
 use super::member::Member;
 use super::read_quorum::read_quorum;
 use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
-use super::{calls, datacenters, releases};
+use super::{calls, datacenters, releases, settings};
 use crate::traffic::TrafficReport;
 
 /// How long an election may take. One that ends within this time is no problem.
@@ -56,6 +57,8 @@ pub struct Facts {
     pub(super) releases: Option<ReadResult<Vec<releases::Release>>>,
     /// The move from Consul; none without a leader, or if the node does not report it.
     pub(super) bridge: Option<ReadResult<BridgeReport>>,
+    /// The config entries that name protocols; none without a leader.
+    pub(super) entries: Vec<ReadResult<Vec<ConfigEntry>>>,
     /// The roots of the service mesh.
     pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
@@ -121,7 +124,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     // These are skipped without a leader, because a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
-            return Ok((no_leader(), no_leader(), None, None, None));
+            return Ok((no_leader(), no_leader(), None, None, None, Vec::new()));
         }
         tokio::try_join!(
             api.look(Target::new("/v1/operator/autopilot/health")),
@@ -129,11 +132,12 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             calls::read(api, CONCURRENT_REQUESTS),
             api.look_if_known(Target::new("/v1/operator/snapshots")),
             api.look_if_known(Target::new("/v1/operator/bridge")),
+            settings::read(api),
         )
     };
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, quorum, members, rejections, datacenters) = of_node;
-    let (servers, roots, traffic, snapshots, bridge) = of_leader;
+    let (servers, roots, traffic, snapshots, bridge, entries) = of_leader;
 
     // The remaining reads depend on the results of those above.
     let releases = if has_leader {
@@ -164,6 +168,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         rejections,
         releases,
         bridge,
+        entries,
         certificates: Vec::new(),
     })
 }

@@ -13,7 +13,8 @@ use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server};
 use super::{
-    bridge, calls, clocks, datacenters, edges, processes, quorum, releases, services, story, upkeep,
+    bridge, calls, clocks, containers, datacenters, edges, processes, quorum, releases, services,
+    settings, story, upkeep,
 };
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
@@ -39,6 +40,7 @@ pub fn judge(facts: &Facts) -> Report {
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
     edges::judge(&mut report, facts);
+    settings::judge(&mut report, &facts.entries, &facts.members);
 
     services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
@@ -52,6 +54,7 @@ pub fn judge(facts: &Facts) -> Report {
 
     if let Some(traffic) = facts.traffic.as_ref().and_then(ReadResult::value) {
         processes::judge(&mut report, traffic);
+        containers::judge(&mut report, traffic);
         story::join(&mut report.problems, traffic);
     }
 
@@ -273,6 +276,7 @@ mod tests {
             rejections: None,
             releases: None,
             bridge: None,
+            entries: Vec::new(),
             roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }

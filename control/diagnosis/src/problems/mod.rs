@@ -10,6 +10,7 @@ mod calls;
 mod catalog;
 mod clocks;
 mod conditions;
+mod containers;
 mod cut_off;
 mod datacenters;
 mod edges;
@@ -26,6 +27,7 @@ mod read_result;
 mod releases;
 mod report;
 mod services;
+mod settings;
 mod story;
 mod upkeep;
 

@@ -88,13 +88,17 @@ pub enum Kind {
     Maintenance,
     /// A version that a release would hold back gets calls, because no other is usable.
     UnprovenVersion,
+    /// A container with labels is not registered.
+    Container,
+    /// A setting is accepted, but does not do what it was meant to.
+    Setting,
     /// A part of the state cannot be read.
     Unreadable,
 }
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 28] = [
+    pub const ALL: [Kind; 30] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::Split,
@@ -122,6 +126,8 @@ impl Kind {
         Kind::OpenPort,
         Kind::Maintenance,
         Kind::UnprovenVersion,
+        Kind::Container,
+        Kind::Setting,
         Kind::Unreadable,
     ];
 
@@ -130,6 +136,7 @@ impl Kind {
             Kind::Certificate => Area::Tls,
             Kind::ServiceDown
             | Kind::Check
+            | Kind::Container
             | Kind::OpenPort
             | Kind::Maintenance
             | Kind::UnprovenVersion => Area::Services,

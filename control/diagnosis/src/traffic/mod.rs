@@ -22,6 +22,7 @@ mod clocks;
 mod collector;
 #[cfg(test)]
 mod collector_tests;
+mod containers;
 mod counts;
 mod diagnosis;
 #[cfg(test)]

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{EndpointCalls, INTERVAL_MS, ServiceCalls};
+use callboard_proto::api::traffic::{ContainerHost, EndpointCalls, INTERVAL_MS, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{ReportedClock, wrong_clocks};
+use super::containers::container_hosts;
 use super::counts::Counts;
 use super::diagnosis::Diagnosis;
 use super::edges::{ReportedEdge, reported_edges};
@@ -66,6 +67,9 @@ pub struct TrafficReport {
     /// The sidecars that accept requests from outside; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edge_proxies: Vec<ReportedEdge>,
+    /// The hosts with containers that are not registered; at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub container_hosts: Vec<ContainerHost>,
     /// The edges and workers that run, or are missed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub processes: Vec<WatchedProcess>,
@@ -253,6 +257,7 @@ pub fn report(
         routes: selection.service.map(|_| Vec::new()),
         clocks: wrong_clocks(table, |caller| may_read(Resource::Service, caller)),
         edge_proxies: reported_edges(table, |caller| may_read(Resource::Service, caller)),
+        container_hosts: container_hosts(table, |caller| may_read(Resource::Service, caller)),
         ..TrafficReport::default()
     };
 

@@ -2,8 +2,8 @@
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::traffic::{
-    CallSample, EDGE_TEXT_MAX, EndpointCalls, FAILURE_TEXT_MAX, FailureCount, RouteCalls,
-    ServedCalls, ServiceCalls, TrafficSummary,
+    CONTAINER_TEXT_MAX, CallSample, EDGE_TEXT_MAX, EndpointCalls, FAILURE_TEXT_MAX, FailureCount,
+    RouteCalls, ServedCalls, ServiceCalls, TrafficSummary,
 };
 
 /// The caller of calls from outside the mesh. No service has an empty name.
@@ -50,7 +50,9 @@ pub(super) fn size(summary: &TrafficSummary) -> usize {
         .iter()
         .map(|it| 1 + it.certificates.len() + it.faults.len());
     let edge = edge_rows.sum::<usize>() * EDGE_TEXT_MAX;
-    SUMMARY_SIZE + 2 * summary.caller.len() + lists + contents + edge
+    let container_texts = summary.containers.iter().map(|it| 1 + 2 * it.refused.len());
+    let containers = container_texts.sum::<usize>() * CONTAINER_TEXT_MAX;
+    SUMMARY_SIZE + 2 * summary.caller.len() + lists + contents + edge + containers
 }
 
 /// The approximate memory of a sampled call, in bytes.

@@ -5,9 +5,10 @@ use std::ops::RangeInclusive;
 use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::latencies::BUCKETS;
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, CallSample, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX,
-    ENDPOINTS_MAX, EdgeState, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX,
-    SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
+    BAD_CALL_ROWS_MAX, CONTAINER_TEXT_MAX, CONTAINERS_MAX, CallSample, ContainerHost,
+    EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX, ENDPOINTS_MAX, EdgeState, FAILURE_TEXT_MAX,
+    FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX,
+    ServiceCalls, TrafficSummary,
 };
 use callboard_proto::name::NAME_MAX;
 
@@ -38,6 +39,9 @@ pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
     validate_totals(summary)?;
     if let Some(edge) = &summary.edge {
         validate_edge(edge)?;
+    }
+    if let Some(containers) = &summary.containers {
+        validate_containers(containers)?;
     }
 
     for row in &summary.served {
@@ -106,6 +110,23 @@ fn validate_edge(edge: &EdgeState) -> Result<(), String> {
     let mut times = certificates.flat_map(|row| [row.not_before, row.not_after]);
     if !times.all(|time| TIMES.contains(&time)) {
         return Err("Invalid Edge: a time of a certificate is in the years 0 to 9999".to_owned());
+    }
+    Ok(())
+}
+
+fn validate_containers(containers: &ContainerHost) -> Result<(), String> {
+    let of_rows = containers
+        .refused
+        .iter()
+        .flat_map(|it| [&it.name, &it.reason]);
+    let mut texts = of_rows.chain([&containers.host]);
+    if containers.refused.len() > CONTAINERS_MAX
+        || !texts.all(|text| text.len() <= CONTAINER_TEXT_MAX && is_printable(text))
+    {
+        return Err(format!(
+            "Invalid Containers: at most {CONTAINERS_MAX}, with texts of {CONTAINER_TEXT_MAX} \
+             printable ASCII characters"
+        ));
     }
     Ok(())
 }

@@ -1,0 +1,66 @@
+//! Judges settings that are accepted, but do not do what their author has meant: protocols in
+//! config entries, and the variables of nodes.
+
+use callboard_common::entry_protocols::{KINDS, unknown_protocols};
+use callboard_common::target::Target;
+use callboard_proto::config_entry::ConfigEntry;
+
+use super::member::{ALIVE, Member};
+use super::problem::{Kind, Severity};
+use super::read_result::{ReadResult, Source};
+use super::report::Report;
+
+const WARNING: (Severity, Kind) = (Severity::Warning, Kind::Setting);
+
+/// Reads the config entries that name protocols, one list for each kind.
+pub(super) async fn read<S: Source>(
+    api: &S,
+) -> Result<Vec<ReadResult<Vec<ConfigEntry>>>, S::Error> {
+    let lists = KINDS.map(|kind| api.look(Target::of("/v1/config/", kind.as_str())));
+    futures_util::future::try_join_all(lists).await
+}
+
+pub(super) fn judge(
+    report: &mut Report,
+    entries: &[ReadResult<Vec<ConfigEntry>>],
+    members: &ReadResult<Vec<Member>>,
+) {
+    for list in entries {
+        match list {
+            ReadResult::Seen { value, .. } => value.iter().for_each(|it| judge_entry(report, it)),
+            // The report says already that the token may not read all services.
+            ReadResult::Denied(_) => {}
+            ReadResult::Failed(reason) => {
+                report.unreadable(Severity::Warning, "config entries", reason);
+            }
+        }
+    }
+
+    let members = members.value().into_iter().flatten();
+    for member in members.filter(|member| member.status == ALIVE) {
+        let Some(names) = member.tags.get("unmet_variables") else {
+            continue;
+        };
+        let text = format!(
+            "lacks the cluster, encryption or access control that these variables ask for, because \
+             it does not read them: {}",
+            names.replace(',', ", ")
+        );
+        let remedy = "use flags or CONSUL_LOCAL_CONFIG instead; the start of its log names them";
+        report
+            .add(WARNING, format!("node {}", member.name), text, remedy)
+            .on_node(&member.name);
+    }
+}
+
+fn judge_entry(report: &mut Report, entry: &ConfigEntry) {
+    let kind = entry.kind();
+    let name = entry.name();
+    for text in unknown_protocols(entry) {
+        let remedy = format!("correct it: callboard config read -kind {kind} -name {name}");
+        let problem = report.add(WARNING, format!("{kind}/{name}"), text, remedy);
+        if matches!(entry, ConfigEntry::Defaults(_)) {
+            problem.of_service(name);
+        }
+    }
+}
