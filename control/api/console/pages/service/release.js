@@ -41,10 +41,17 @@ export function useRelease(name) {
 }
 
 /** @param {Decision} decision */
-export const stateOf = ({ State, Percent }) => (Percent && State !== "promoted" ? `${State} at ${Percent} %` : State);
+export const stateOf = ({ State, Percent }) =>
+  State === "running" || (Percent && State !== "promoted") ? `${State} at ${Percent} %` : State;
 
 /** @param {Decision} decision */
-export const toneOf = ({ State }) => (State === "held" ? "critical" : ["aborted", "paused"].includes(State) ? "warning" : "passing");
+export function toneOf({ State, Percent }) {
+  if (State === "held") return "critical";
+
+  // A release leaves 0 % as soon as it can, so one that is seen there lacks something, such as a usable instance.
+  const isStalled = State === "running" && Percent === 0;
+  return isStalled || ["aborted", "paused"].includes(State) ? "warning" : "passing";
+}
 
 /** @param {{ release: Report }} props */
 export function Release({ release: { Service, Plan, Current, Earlier, Waiting, Clock, Old, New, Notes } }) {
