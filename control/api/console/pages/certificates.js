@@ -1,11 +1,11 @@
 // @ts-check
 // The certificate authority of the service mesh: its roots, and when they expire.
 
-import { duration, time } from "../lib/format.js";
+import { time } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { html } from "../lib/ui.js";
+import { Expiry } from "../parts/expiry.js";
 import { Code, Heading, Properties, Show } from "../parts/page.js";
-import { StatusBadge } from "../parts/status.js";
 
 /**
  * @typedef {{
@@ -40,13 +40,11 @@ export default function Certificates() {
 
 /** @param {{ root: Root }} props */
 function Certificate({ root }) {
-  const left = Date.parse(root.NotAfter) - Date.now();
-  const status = left <= 0 ? "critical" : left < SOON ? "warning" : "passing";
   return html`<section class="card">
     <h2>${root.Name} ${root.Active ? html`<span class="tag">Signs new certificates</span>` : html`<span class="tag">Still trusted</span>`}</h2>
     <${Properties}
       of=${{
-        Expires: html`<${StatusBadge} status=${status}>${left <= 0 ? "Expired" : `In ${duration(left)}`}<//> <span class="soft">${time(root.NotAfter)}</span>`,
+        Expires: html`<${Expiry} at=${Date.parse(root.NotAfter)} soon=${SOON} />`,
         "Valid from": time(root.NotBefore),
         Key: `${root.PrivateKeyType}, ${root.PrivateKeyBits} bits`,
         Fingerprint: html`<span class="mono">${root.ID}</span>`,

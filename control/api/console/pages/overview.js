@@ -7,6 +7,7 @@ import { useData } from "../lib/live.js";
 import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html } from "../lib/ui.js";
+import { isEdge } from "../parts/edges.js";
 import { useExcused } from "../parts/excused.js";
 import { Heading, Show } from "../parts/page.js";
 import { StatusBadge, StatusCounts } from "../parts/status.js";
@@ -15,7 +16,6 @@ import { FirstService } from "./first-service.js";
 import { LastChanges } from "./last-changes.js";
 import { Releases } from "./releases.js";
 
-/** @typedef {import("../parts/traffic.js").Problem} Problem */
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Counts */
 /** @typedef {{ Nodes: Counts[], Services: Counts[], Checks: Counts[] }} Totals */
@@ -109,7 +109,7 @@ function Attention({ judged, traffic }) {
         ${
           causes.length === 0
             ? html`<p class="calm"><${StatusBadge} status="passing">No problems${Hidden.length > 0 && " as far as visible"}<//></p>`
-            : html`<ul class="urgent">${causes.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${traffic?.Problems} />`)}</ul>`
+            : html`<ul class="urgent">${causes.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} traffic=${traffic} />`)}</ul>`
         }
         ${causes.length > URGENT_MAX && html`<p class="note">${causes.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}
         <${YoungHistory} traffic=${traffic} />
@@ -124,12 +124,13 @@ const OUTAGES = ["calls", "service_down", "crash_loop"];
 /** The tab of a service at which the next step begins. @type {Record<string, string>} */
 const TABS = { calls: "/calls", check: "/checks", service_down: "/checks" };
 
-/** @param {{ urgent: Urgent, calls?: Problem[] }} props */
-function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Headline, Remedy, Service, Node }, calls }) {
-  // The catalog has no page of an edge or a worker.
-  const ofService = ["edge", "vanished"].includes(Kind) ? link`topology` + url`?service=${Service}` : link`services/${Service}`;
+/** @param {{ urgent: Urgent, traffic?: Traffic }} props */
+function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Headline, Remedy, Service, Node }, traffic }) {
+  // A worker has no page of its own.
+  const ofService =
+    Kind === "vanished" && !isEdge(traffic, Service) ? link`topology` + url`?service=${Service}` : link`services/${Service}`;
   const href = Service ? ofService : Node ? link`nodes/${Node}` : link`cluster`;
-  const details = OUTAGES.includes(Kind) ? calls?.find((problem) => problem.Service === Service) : undefined;
+  const details = OUTAGES.includes(Kind) ? traffic?.Problems?.find((problem) => problem.Service === Service) : undefined;
   const tab = details?.PrecededBy?.EntryKind ? "/history" : (Service && TABS[Kind]) || "";
   return html`<li data-kind=${Kind}>
     <${StatusBadge} status=${Kind === "maintenance" ? Kind : Severity} />

@@ -1,5 +1,5 @@
 // @ts-check
-// The list of services, the most urgent first.
+// The list of services and edges, the most urgent first.
 
 import { url } from "../lib/api.js";
 import { matches, metaExpression, parseFilter } from "../lib/filter.js";
@@ -7,17 +7,18 @@ import { byName, count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
+import { edgeNames, edgeOf, isSameName, Unjudged, useProblems } from "../parts/edges.js";
 import { useExcused } from "../parts/excused.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
 import { isHold, isMaintenance, StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
-import { figure, successColumn, Unmeasured, useTraffic } from "../parts/traffic.js";
+import { figure, successColumn, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 import { ReleaseBadge, useReleases } from "./releases.js";
 
 /** @typedef {{ Name: string, Tags: string[], Nodes: string[], Kind?: string, InstanceCount: number }} Summary */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Health instances by status */
-/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Edge, release?: import("./releases.js").Report }} Service */
+/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Rates, release?: import("./releases.js").Report }} Service */
 
 const STATUS = [
   { status: "critical", word: "Down" },
@@ -33,10 +34,33 @@ const STATUS = [
  * @param {Health} service
  * @param {number} excused how many of the critical instances get no calls on purpose
  * @param {boolean} isMaintained whether one of them is in maintenance
- * @param {import("../parts/traffic.js").Problem} [problem] of its calls
+ * @param {{ Critical: boolean }} [problem] of its calls
  */
 function urgency({ Total, Warning, Critical }, excused, isMaintained, problem) {
   return [Critical === Total, problem?.Critical, Critical > excused || problem, Warning, isMaintained, true].findIndex(Boolean);
+}
+
+/**
+ * The row of an edge. Its processes stand for instances, and their hosts for nodes.
+ * @param {string} Name
+ * @param {import("../parts/traffic.js").Traffic} traffic
+ * @param {import("./overview.js").Urgent[]} problems of the whole cluster
+ * @returns {Service}
+ */
+function edgeRow(Name, traffic, problems) {
+  const { processes, missing, calls } = edgeOf(traffic, Name);
+  const severities = problems.filter(({ Service }) => isSameName(Service, Name)).map(({ Severity }) => Severity);
+  const running = processes.length - missing;
+  const Warning = severities.length ? running : 0;
+  const health = { Name, Total: processes.length, Passing: running - Warning, Warning, Critical: missing };
+
+  // The problem of a service is that of the service, but the visitors of the edge suffer from it.
+  const suffers = calls.some((pair) => pair.ErrorShare > 0 && traffic.Problems?.some(({ Service }) => isSameName(Service, pair.Service)));
+  const Critical = severities.includes("critical");
+  const place = urgency(health, 0, false, Critical || suffers ? { Critical } : undefined);
+
+  const Nodes = [...new Set(processes.map(({ Host }) => Host))];
+  return { ...health, Kind: "edge", Tags: [], Nodes, InstanceCount: processes.length, calls: total(calls), urgency: place };
 }
 
 /** @type {import("../parts/table.js").Column<Service>[]} */
@@ -97,7 +121,8 @@ export default function Services() {
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
   const excused = useExcused();
-  const { traffic, error } = useTraffic();
+  const { traffic, last, error } = useTraffic();
+  const { problems: edgeProblems, error: edgeError } = useProblems(edgeNames(last).length > 0);
   const { releases } = useReleases();
   const columns = useMemo(() => (releases?.length ? COLUMNS.toSpliced(3, 0, RELEASE) : COLUMNS), [releases?.length]);
   const [text, setText] = useQuery("filter");
@@ -105,7 +130,7 @@ export default function Services() {
   const expression = metaExpression(terms, "ServiceMeta");
   const withMeta = useData(expression ? url`/v1/catalog/services?stale&filter=${expression}` : null, [["service"]]);
 
-  const all = useMemo(() => {
+  const registered = useMemo(() => {
     if (!summaries.value || !health.value) return undefined;
     /** @type {Map<string, Health>} */
     const byService = new Map(health.value.Services.map((/** @type {Health} */ row) => [row.Name, row]));
@@ -123,6 +148,13 @@ export default function Services() {
       return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), urgency: place }];
     });
   }, [summaries.value, health.value, excused, traffic, releases]);
+  const all = useMemo(() => {
+    if (!registered || !last) return registered;
+    const names = edgeNames(last).filter((name) => !registered.some((/** @type {Service} */ { Name }) => isSameName(Name, name)));
+    const edges = names.map((name) => edgeRow(name, last, edgeProblems ?? []));
+    // Old figures would look current.
+    return [...registered, ...edges.map((row) => (traffic ? row : { ...row, calls: undefined }))];
+  }, [registered, traffic, last, edgeProblems]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
@@ -158,8 +190,9 @@ export default function Services() {
               <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
             <//>`
         }
-        ${all.length === 1 && all[0].Name === "consul" && !text && html`<${FirstService} />`}
+        ${registered.length === 1 && registered[0].Name === "consul" && !text && html`<${FirstService} />`}
         <${Unmeasured} error=${error} />
+        <${Unjudged} error=${edgeError} />
       `}
     <//>`;
 }

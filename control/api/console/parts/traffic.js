@@ -14,7 +14,7 @@ import { Table } from "./table.js";
 /** @typedef {{ Route: string, Rate: number, ErrorShare: number, P50Ms: number | null, P99Ms: number | null }} Route */
 /** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, LatencyMs?: number | null, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
 /** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[], CausedBy?: string | null, Uncertain?: boolean, PrecededBy?: { Text: string, EntryKind: string | null } | null }} Problem */
-/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], YoungSeconds?: number, Incomplete: boolean }} Traffic */
+/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Routes?: Route[], Refused?: { Reporter: string }[], Unreported?: string[], Problems?: Problem[], Processes?: import("./edges.js").Process[], EdgeProxies?: { Caller: string, State: import("./edges.js").State }[], YoungSeconds?: number, Incomplete: boolean }} Traffic */
 /** @typedef {{ Rate: number, ErrorShare: number, Waiting?: boolean }} Rates */
 
 /** The name of the callers that have no identity in the mesh and do not report. */
@@ -23,11 +23,11 @@ export const OUTSIDE = "(outside)";
 /**
  * The traffic, for a page that also works without it. While it cannot be read there is none: old figures would look current.
  * @param {string} [service]
- * @returns {{ traffic?: Traffic, error: Error | null }}
+ * @returns {{ traffic?: Traffic, last?: Traffic, error: Error | null }} `last` outlasts a short outage, to tell which edges exist
  */
 export function useTraffic(service) {
   const { value, error } = usePolled(service ? url`/v1/traffic?service=${service}` : "/v1/traffic");
-  return { traffic: error ? undefined : value, error };
+  return { traffic: error ? undefined : value, last: value, error };
 }
 
 /** Says why a page has no success rates. @param {{ error: Error | null }} props */
@@ -228,7 +228,7 @@ const CONNECTION_COLUMNS = /** @type {const} */ ([
 }));
 
 /**
- * A row opens its calls in the balancer laboratory.
+ * A row that begins with its caller opens its calls in the balancer laboratory.
  * @param {{ label: string, edges: Edge[], incomplete: boolean, without?: string }} props `without` is the key of a column
  */
 export function Calls({ label, edges, incomplete, without }) {
@@ -236,6 +236,6 @@ export function Calls({ label, edges, incomplete, without }) {
   const columns = edges.some(({ Connections }) => Connections)
     ? [...COLUMNS.filter(({ kind }) => kind !== "number wide"), ...CONNECTION_COLUMNS]
     : COLUMNS;
-  return html`<${Table} label=${label} rows=${edges} columns=${columns.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${laboratory} sort="success" />
+  return html`<${Table} label=${label} rows=${edges} columns=${columns.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${without === "caller" ? undefined : laboratory} sort="success" />
     ${incomplete && html`<p class="note"><${Icon} name="warning" /> Some calls are missing, because a summary or the leader's table is full.</p>`}`;
 }

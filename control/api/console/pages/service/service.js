@@ -1,18 +1,22 @@
 // @ts-check
 // A service: its success rate, its instances, its calls, its checks, its routing rules with their history, and its callers.
+// An edge has its page here, too.
 
 import { token, url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
 import { mayReadAll, useMayWrite } from "../../lib/identity.js";
 import { useData } from "../../lib/live.js";
+import { usePolled } from "../../lib/poll.js";
 import { link } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
+import { isEdge } from "../../parts/edges.js";
 import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
 import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
 import { Cause, Failures, figure, RefusedReporters, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
 import { ServiceCalls } from "./calls.js";
+import { Edge, EdgeFacts } from "./edge.js";
 import { History } from "./history.js";
 import { Instances } from "./instances.js";
 import { OPEN, Release, useRelease } from "./release.js";
@@ -34,7 +38,9 @@ export default function Service({ params: { name, tab } }) {
   const data = useData(url`/v1/health/service/${name}?stale`, [["service", name]]);
   /** @type {Entry[] | undefined} */
   const entries = data.value;
-  const { traffic, error } = useTraffic(name);
+  const { traffic, last, error } = useTraffic(name);
+  const hasEdge = isEdge(last, name);
+  const edgeData = usePolled(hasEdge ? url`/v1/traffic?caller=${name}` : null);
   const { release, error: releaseError } = useRelease(entries?.length ? name : null);
   const mayWrite = useMayWrite("service", name);
   const mayRelease = mayWrite && Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
@@ -60,18 +66,31 @@ export default function Service({ params: { name, tab } }) {
     { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
     { key: "history", label: "History", show: () => html`<${History} name=${name} />` },
   ];
+  const showEdge = () => html`<${Edge} name=${name} data=${edgeData} />`;
+  if (hasEdge) tabs.splice(1, 0, { key: "edge", label: "Edge", show: showEdge });
+
+  // Without instances, only the traffic report tells an edge from an unknown name.
+  const isUndecided = !entries?.length && !last && !error;
+  const isOnlyEdge = hasEdge && !entries?.length;
   const needsSignIn = !token.value && !entries?.length && mayReadAll(["service", "node"]) === false;
+  const facts = isOnlyEdge
+    ? edgeData.value && !edgeData.error && html`<${EdgeFacts} name=${name} traffic=${edgeData.value} />`
+    : entries &&
+      !isUndecided &&
+      !needsSignIn &&
+      html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}${open > 0 && html`<span>${count(open, "open connection")}</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`;
+
   return html`<${Heading}
       title=${name}
       up=${{ label: "Services", href: link`services` }}
-      facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}${open > 0 && html`<span>${count(open, "open connection")}</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
+      facts=${facts}
     >
       ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
     <//>
     ${release?.InRules && html`<${Release} release=${release} />`}
     ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Cause} problem=${problem} /><${Failures} problem=${problem} max=${5} /></section>`}
-    <${Show} data=${data} what="this service">
-      ${() => (needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`)}
+    <${Show} data=${isUndecided ? { ...data, value: undefined } : data} what="this service">
+      ${() => (isOnlyEdge ? showEdge() : needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`)}
     <//>
     ${releaseError && html`<p class="note">The release cannot be read: ${releaseError.message}</p>`}
     <${RefusedReporters} traffic=${traffic} />

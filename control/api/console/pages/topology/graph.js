@@ -2,10 +2,12 @@
 // The picture of the calls: a button for each service, over lines that the table has in words.
 
 import { html, useLayoutEffect, useRef, useState } from "../../lib/ui.js";
-import { edgeKey, figure, latency, OUTSIDE, Success, toneOf } from "../../parts/traffic.js";
+import { isEdge } from "../../parts/edges.js";
+import { edgeKey, figure, latency, OUTSIDE, Success, toneOf, total } from "../../parts/traffic.js";
 import { BOX, layout } from "./layout.js";
 
 /** @typedef {import("../../parts/traffic.js").Edge} Edge */
+/** @typedef {import("../../parts/traffic.js").Traffic} Traffic */
 
 /** More lines than these cannot be told apart. */
 const LINES_MAX = 40;
@@ -28,8 +30,25 @@ function useWidth(element, isShown) {
 const details = ({ Rate, Ejected, P99Ms, Connections }) =>
   `${figure(Rate)}/s${Connections ? ` · ${Connections.Open} open` : ""}${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
 
-/** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
-export function Graph({ edges, services, focus, choose }) {
+/**
+ * What the box of a name says. One that only makes calls, as an edge does, shows those.
+ * @param {string} name
+ * @param {Traffic} traffic
+ * @returns {{ calls?: import("../../parts/traffic.js").Rates & { Ejected?: number }, text: string }}
+ */
+function describe(name, traffic) {
+  if (name === OUTSIDE) return { text: "Callers that do not report" };
+
+  const received = traffic.Services.find(({ Service }) => Service === name);
+  if (received) return { calls: received, text: details(received) };
+
+  const made = total(traffic.Edges.filter(({ Caller }) => Caller === name));
+  // The visitors of an edge get what it gets. Another caller may hide its failures, and should not look like their cause.
+  return isEdge(traffic, name) ? { calls: made, text: `Edge · ${figure(made.Rate)}/s` } : { text: `Caller · ${figure(made.Rate)}/s` };
+}
+
+/** @param {{ edges: Edge[], traffic: Traffic, focus: string, choose: (name: string) => void }} props */
+export function Graph({ edges, traffic, focus, choose }) {
   const between = edges.filter(({ Caller, Service }) => Caller !== Service);
   const frame = useRef(/** @type {HTMLElement | null} */ (null));
   const room = useWidth(frame, between.length > 0);
@@ -52,11 +71,11 @@ export function Graph({ edges, services, focus, choose }) {
         ${[...places]
           .sort(([, a], [, b]) => a.x - b.x || a.y - b.y)
           .map(([name, { x, y }]) => {
-            const calls = services.find(({ Service }) => Service === name);
+            const { calls, text } = describe(name, traffic);
             const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
             return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
             <strong title=${name}>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
-            <small>${calls ? details(calls) : name === OUTSIDE ? "Callers that do not report" : "No calls reported"}</small>
+            <small>${text}</small>
           </button>`;
           })}
       </div>

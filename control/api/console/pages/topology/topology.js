@@ -19,7 +19,8 @@ export default function Topology() {
 }
 
 /** @param {{ traffic: Traffic }} props */
-function Reported({ traffic: { Edges, Services, Incomplete } }) {
+function Reported({ traffic }) {
+  const { Edges, Incomplete } = traffic;
   const [text, setText] = useQuery("filter");
   const [focus, setFocus] = useQuery("service");
   if (!Edges.length) {
@@ -37,6 +38,6 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
       ${focus && html`<span class="text">Calls to and from ${focus === OUTSIDE ? focus : html`<a href=${link`services/${focus}`}>${focus}</a>`}</span><button type="button" class="button" onClick=${() => setFocus("")}>Show all</button>`}
       <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${successRate(all) && `${successRate(all)} success, `}${figure(all.Rate)} calls/s</span>
     </div>
-    <${Graph} edges=${edges} services=${Services} focus=${focus} choose=${setFocus} />
+    <${Graph} edges=${edges} traffic=${traffic} focus=${focus} choose=${setFocus} />
     ${edges.length ? html`<${Calls} label="Calls" edges=${edges} incomplete=${Incomplete} />` : html`<${Empty} icon="search" title="No calls match" />`}`;
 }
