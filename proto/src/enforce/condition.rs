@@ -17,6 +17,9 @@ const TEXT_BYTES_MAX: usize = 4096;
 const UNUSUAL_PATH: &str = ".*(?://|;|%2[fF]|%5[cC]).*";
 /// What such a server may read as one slash.
 const SLASH: &str = "(?:(?:;[^/]*)?(?:/|%2[fF]|%5[cC]))+";
+/// What a URL parser takes for a host, and so removes from the path: `new URL("//x/admin", base)`
+/// has the path `/admin` (WHATWG URL Standard, "relative slash state").
+const HOST: &str = "(?:(?:/|%2[fF]|%5[cC]){2,}[^/]*)";
 /// A path in which such a server finds a dot segment.
 const HIDDEN_DOTS: &str = r".*(?:/|%2[fF]|%5[cC])\.\.?(?:(?:/|;|%2[fF]|%5[cC]).*)?";
 
@@ -217,9 +220,14 @@ fn denied_path_pattern(pattern: &str) -> Condition {
 
 /// Returns a pattern for the normal paths that a server may read as this one.
 fn spellings(path: &str) -> String {
-    percent_encoding::percent_decode_str(path)
-        .map(byte_spellings)
-        .collect()
+    let bytes = percent_encoding::percent_decode_str(path);
+    let spelled: String = bytes.map(byte_spellings).collect();
+
+    match path {
+        // A URL that ends with its host has this path too.
+        "/" => format!("(?:{HOST}|{HOST}?{spelled})"),
+        _ => format!("{HOST}?{spelled}"),
+    }
 }
 
 /// Returns a pattern for one byte of a path, literal or escaped.

@@ -221,13 +221,17 @@ impl<'a> CallPlan<'a> {
 
         if let Subject::Request(head) = subject {
             self.spelling.take_if(|spelling| {
-                let as_spelled = CallView {
-                    method: &head.method,
-                    uri: &spelling.original,
-                    headers: &head.headers,
-                    source: None,
-                };
-                resolved.rules.route_of(&as_spelled) != chosen.route
+                let without_host = spelling.without_host();
+                let mut readings = without_host.iter().chain([&spelling.original]);
+                readings.any(|uri| {
+                    let as_spelled = CallView {
+                        method: &head.method,
+                        uri,
+                        headers: &head.headers,
+                        source: None,
+                    };
+                    resolved.rules.route_of(&as_spelled) != chosen.route
+                })
             });
 
             chosen.change_request(&mut head.headers);

@@ -326,6 +326,9 @@ fn header<'a>(call: &CallView<'a>, name: &str) -> Option<Cow<'a, [u8]>> {
 }
 
 #[cfg(test)]
+mod reading_tests;
+
+#[cfg(test)]
 mod tests {
     use http::Request;
     use serde_json::json;

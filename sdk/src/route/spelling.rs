@@ -36,6 +36,18 @@ impl Spelling {
         })
     }
 
+    /// Returns the normal form of the target that a URL parser finds, if it takes the first segment
+    /// for a host: `new URL("//x/admin", base)` has the path `/admin`.
+    #[must_use]
+    pub fn without_host(&self) -> Option<Uri> {
+        let from_host = self.original.path().strip_prefix("//")?;
+        let from_host = from_host.trim_start_matches('/');
+        let path = from_host.find('/').map_or("/", |at| &from_host[at..]);
+
+        let merges_slashes = true;
+        with_path(&self.original, &normal_path(path, merges_slashes))
+    }
+
     /// Gives a request the form for its next hop. In the mesh, the intentions have yet to decide.
     pub(crate) fn write<B>(&self, request: &mut Request<B>, is_mesh: bool) {
         let sent = if is_mesh {
@@ -95,6 +107,20 @@ mod tests {
         ] {
             let original = Spelling::new(&normal, path).map(|it| it.original.to_string());
             assert_eq!(original.as_deref(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn two_slashes_at_the_start_begin_a_host() {
+        for (normal, path, expected) in [
+            ("/x/a?q", "//x/a", Some("/a?q")),
+            ("/x/a/b", "///x//%61//b", Some("/a/b")),
+            ("/x", "//x", Some("/")),
+            ("/x/a", "/x//a", None),
+        ] {
+            let spelling = Spelling::new(&Uri::from_static(normal), path).unwrap();
+            let target = spelling.without_host().map(|it| it.to_string());
+            assert_eq!(target.as_deref(), expected, "{path}");
         }
     }
 }

@@ -93,7 +93,7 @@ impl EdgePort {
             route.is_used.store(true, Relaxed);
         }
 
-        let takes_route = |path| {
+        let takes_route = |path: &str| {
             rules
                 .routes
                 .find(&host.name, path)
@@ -139,7 +139,9 @@ impl EdgePort {
                 normal_rest
             };
             let normal = with_target(request.uri(), &with_query(path, query))?;
-            if let Some(spelling) = spelled_rest.and_then(|rest| Spelling::new(&normal, rest)) {
+            if let Some(spelling) = spelled_rest.and_then(|rest| Spelling::new(&normal, rest))
+                && route.holds_without_host(&spelling, takes_route)
+            {
                 request.extensions_mut().insert(spelling);
             }
             *request.uri_mut() = normal;
@@ -161,6 +163,20 @@ impl Route {
     fn rest_of<'a>(&self, path: &'a str) -> &'a str {
         let prefix = self.stripped.as_deref().unwrap_or_default();
         path::after(prefix, path).unwrap_or(path)
+    }
+
+    /// Returns whether a path still takes this route if the service reads its first segment as a
+    /// host. Otherwise `//x/admin` would pass by the route for `/admin`.
+    fn holds_without_host(&self, spelling: &Spelling, takes_route: impl Fn(&str) -> bool) -> bool {
+        let Some(target) = spelling.without_host() else {
+            return true;
+        };
+
+        let prefix = self.stripped.as_deref().unwrap_or_default();
+        let whole = format!("{prefix}{}", target.path());
+        path::normalize(&whole).is_ok_and(|path| {
+            takes_route(&path.text) && path.lenient.as_deref().is_none_or(&takes_route)
+        })
     }
 }
 

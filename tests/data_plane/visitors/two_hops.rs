@@ -70,6 +70,35 @@ fn no_spelling_passes_by_an_intention_or_a_router() {
 
 #[test]
 #[ignore = "needs Express: cargo verify"]
+fn a_segment_that_is_read_as_a_host_hides_no_intention_and_no_router() {
+    let site = Site::start("", &["--port auto --mesh"]);
+    let permissions = [("deny", "/admin"), ("allow", "/")]
+        .map(|(action, path)| json!({"Action": action, "HTTP": {"PathPrefix": path}}));
+    let source = json!({"Name": "edge", "Permissions": permissions});
+    let route = json!({"Match": {"HTTP": {"PathPrefix": "/old"}}, "Destination": {"PrefixRewrite": "/new"}});
+    for entry in [
+        json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+        json!({"Kind": "service-intentions", "Name": "web", "Sources": [source]}),
+        json!({"Kind": "service-router", "Name": "web", "Routes": [route]}),
+    ] {
+        site.node.http.put_json("/v1/config", &entry);
+    }
+    wait::until_true("the rules", LIMIT, || {
+        site.curl("/admin", &[]).contains("denied") && site.curl("/old", &[]) == "web-0 /new"
+    });
+
+    for (path, seen) in [
+        ("//x/admin", "web-0 /x/admin"),
+        ("///x/%61dmin", "web-0 /x/admin"),
+        ("//x/old", "web-0 /x/old"),
+        ("//x/other", "web-0 //x/other"),
+    ] {
+        assert_eq!(site.curl(path, &[]), seen, "{path}");
+    }
+}
+
+#[test]
+#[ignore = "needs Express: cargo verify"]
 fn the_access_log_has_host_user_agent_and_referrer() {
     let site = Site::start("access_log.requests = 'all'", &["--port auto"]);
     site.curl(

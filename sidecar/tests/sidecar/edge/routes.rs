@@ -39,6 +39,31 @@ async fn a_path_is_normalized_before_its_route_is_chosen() {
 }
 
 #[tokio::test]
+async fn a_segment_that_is_read_as_a_host_does_not_hide_another_route() {
+    let web = Instance::named("web").await;
+    let routes = "routes = ['*=web', '/admin=admin', '/app=web,strip', '/app/keys=admin']";
+    let edge = start(routes, vec![("web", vec![web.endpoint("web-1")])]).await;
+
+    for (target, seen) in [
+        ("//x/admin", "/x/admin"),
+        ("///x//%61dmin", "/x/admin"),
+        ("/\\x/admin", "/x/admin"),
+        ("//x/admin;a", "/x/admin;a"),
+        ("/app//x/keys", "/x/keys"),
+        ("//x/other", "//x/other"),
+        ("/app//x/admin", "//x/admin"),
+        ("/x//admin", "/x//admin"),
+    ] {
+        let (_, body) = send(&edge, &format!("GET {target}"), "host: a").await;
+        assert!(
+            body.starts_with(&format!("web\nGET {seen}\n")),
+            "{target}: {body}"
+        );
+    }
+    edge.end().await.unwrap();
+}
+
+#[tokio::test]
 async fn no_form_of_a_request_reaches_what_no_route_names() {
     let (edge, instances) = shop().await;
     for (line, host, expected) in [
