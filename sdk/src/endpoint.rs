@@ -50,7 +50,7 @@ pub(crate) use weight::Weight;
 // Only for our own programs.
 #[doc(hidden)]
 pub use self::{
-    call_log::OpenConnection,
+    call_log::{OpenConnection, RouteTree},
     failure::{Failure, HiddenBy},
 };
 

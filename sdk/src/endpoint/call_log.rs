@@ -20,6 +20,7 @@ use callboard_proto::api::traffic::{ComparedService, Connections, route_matches}
 
 pub(crate) use ended_call::{CallRecord, EndedCall};
 pub(crate) use endpoint_times::PendingCall;
+pub use route_tree::RouteTree;
 pub(crate) use tally::Period;
 use tally::Tally;
 

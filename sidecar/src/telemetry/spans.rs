@@ -3,12 +3,15 @@
 //! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted.
 //! The report of a request begins a span, and the access log ends it with the response.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use callboard::endpoint::RouteTree;
 use callboard_proto::api::traffic::CallRoute;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -33,6 +36,9 @@ const STATUS_CODE_ERROR: u8 = 2;
 pub(crate) struct Spans {
     sender: mpsc::Sender<Message>,
     shared: Arc<Shared>,
+    /// By service. The trees of the traffic summaries cannot name a span: they learn in batches, and
+    /// an inbound port leaves out the requests that their callers report.
+    routes: Mutex<HashMap<String, RouteTree>>,
 }
 
 #[derive(Default)]
@@ -57,16 +63,35 @@ impl Spans {
             json!({"attributes": [{"key": "service.name", "value": {"stringValue": service}}]});
         let shared = Arc::default();
         tokio::spawn(send_all(receiver, collector, resource, Arc::clone(&shared)));
-        Spans { sender, shared }
+        Spans {
+            sender,
+            shared,
+            routes: Mutex::default(),
+        }
     }
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
-        for span in describe(span, record, ending) {
+        let route = self.route_of(record, ending);
+        for span in describe(span, record, ending, route.as_deref()) {
             if self.sender.try_send(Message::Span(span)).is_err() {
                 self.shared.dropped.fetch_add(1, Relaxed);
             }
         }
+    }
+
+    /// Learns from a request, and returns the route of its server span, such as `GET /users/*`.
+    /// Returns none if it has no such span, or is named by its gRPC method.
+    fn route_of(&self, record: &Record, ending: &Ending<'_>) -> Option<String> {
+        if record.is_grpc || !has_server_span(record, ending) {
+            return None;
+        }
+        let route = CallRoute::new(record.method(), record.target()?.path());
+        let is_found = ending.status != Some(StatusCode::NOT_FOUND);
+
+        let mut routes = self.routes.lock();
+        let tree = routes.entry(ending.service.to_owned()).or_default();
+        Some(tree.name(&route, is_found).to_string())
     }
 
     /// Spans that were dropped because the collector could not keep up or refused them.
@@ -165,13 +190,17 @@ async fn collect_batch(first: Message, receiver: &mut mpsc::Receiver<Message>) -
     }
 }
 
+/// On the inbound port the sidecar acts for the called application.
+fn has_server_span(record: &Record, ending: &Ending<'_>) -> bool {
+    record.visit.is_some() || ending.service.starts_with(INBOUND_PREFIX)
+}
+
 /// Returns the spans of a finished request. An edge is the server of its visitor and, unless it
 /// refuses the request, the client of a service.
-fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Vec<Value> {
-    // On the inbound port the sidecar acts for the called application.
-    let is_server = record.visit.is_some() || ending.service.starts_with(INBOUND_PREFIX);
+fn describe(span: &Span, record: &Record, ending: &Ending<'_>, route: Option<&str>) -> Vec<Value> {
+    let is_server = has_server_span(record, ending);
     if record.visit.is_none() || ending.instance.is_none() {
-        return vec![to_otlp_json(span, record, ending, is_server)];
+        return vec![to_otlp_json(span, record, ending, is_server, route)];
     }
 
     // The instance was told the id of the client span.
@@ -184,14 +213,20 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Vec<Value> {
         ..span.clone()
     };
     vec![
-        to_otlp_json(&server, record, ending, true),
-        to_otlp_json(&client, record, ending, false),
+        to_otlp_json(&server, record, ending, true, route),
+        to_otlp_json(&client, record, ending, false, None),
     ]
 }
 
 /// Encodes the span of a finished request as OTLP JSON. `span` has its ids, `record` has what was
-/// known when the request arrived, and `ending` has its result.
-fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>, is_server: bool) -> Value {
+/// known when the request arrived, and `ending` has its result. Only a server span has a `route`.
+fn to_otlp_json(
+    span: &Span,
+    record: &Record,
+    ending: &Ending<'_>,
+    is_server: bool,
+    route: Option<&str>,
+) -> Value {
     // The record has only a monotonic start, so the wall time is counted back from the end.
     let end = SystemTime::now();
     let start = end.checked_sub(record.begun.elapsed()).unwrap_or(end);
@@ -211,10 +246,10 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>, is_server: bo
         "traceId": format!("{:032x}", span.trace),
         "spanId": format!("{:016x}", span.id),
         "kind": kind,
-        "name": name(record, is_server),
+        "name": name(record, route),
         "startTimeUnixNano": unix_nanos(start),
         "endTimeUnixNano": unix_nanos(end),
-        "attributes": attributes(record, ending, is_server),
+        "attributes": attributes(record, ending, is_server, route),
         "status": status,
     });
     if let Some(parent) = span.parent {
@@ -224,17 +259,21 @@ fn to_otlp_json(span: &Span, record: &Record, ending: &Ending<'_>, is_server: bo
 }
 
 /// Names a span by its gRPC method, a server's by its route, and any other by its HTTP method.
-fn name(record: &Record, is_server: bool) -> String {
+fn name(record: &Record, route: Option<&str>) -> String {
     match record.target().map(|target| target.path()) {
         Some(path) if record.is_grpc => path.trim_start_matches('/').to_owned(),
-        Some(path) if is_server => CallRoute::new(record.method(), path).to_string(),
-        _ => record.method().to_owned(),
+        _ => route.unwrap_or(record.method()).to_owned(),
     }
 }
 
 /// Returns the attributes of a request's span, named by OpenTelemetry's conventions for HTTP.
 /// `record` describes the request, and `ending` its result.
-fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Value> {
+fn attributes(
+    record: &Record,
+    ending: &Ending<'_>,
+    is_server: bool,
+    route: Option<&str>,
+) -> Vec<Value> {
     // Without the query, which may contain secrets.
     let path = record.target().map_or("", |target| target.path());
     let mut attributes = vec![
@@ -273,8 +312,7 @@ fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Valu
     if is_server {
         let is_tls = record.caller.is_some() || record.visit.as_ref().is_some_and(|it| it.is_tls);
         attributes.push(text("url.scheme", if is_tls { "https" } else { "http" }));
-        let route = CallRoute::new(record.method(), path).to_string();
-        if let Some((_method, route)) = route.split_once(' ').filter(|_| !record.is_grpc) {
+        if let Some((_method, route)) = route.and_then(|it| it.split_once(' ')) {
             attributes.push(text("http.route", route));
         }
     } else {
@@ -358,13 +396,13 @@ mod tests {
             id: 2,
             parent: None,
         };
-        let [server, client] = &describe(&ids, &record, &ending)[..] else {
+        let [server, client] = &describe(&ids, &record, &ending, Some("GET /a/*"))[..] else {
             panic!("an edge has two spans");
         };
         assert_eq!([&server["kind"], &client["kind"]], [2, 3]);
         assert_eq!(client["parentSpanId"], server["spanId"]);
         record.is_grpc = true;
-        let grpc = &describe(&ids, &record, &ending)[1];
+        let grpc = &describe(&ids, &record, &ending, None)[1];
 
         for (span, key, kind, value) in [
             (client, "server.address", "stringValue", "::1"),

@@ -1,15 +1,16 @@
 //! Traces by W3C Trace Context, and their export by OTLP.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::catalog::Catalog;
-use callboard_sidecar::Source;
+use callboard_sidecar::{Config, Source};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::common::{Instance, Sidecar, ask, config, reply, until, upstream};
+use crate::common::{Instance, Sidecar, ask, config, get, reply, until, upstream};
 
 const DROPPED: &str = "callboard_sidecar_log_dropped_total";
 
@@ -24,6 +25,10 @@ struct Traced {
 impl Traced {
     /// The collector responds to the first batch as given, and accepts the others.
     async fn start(status: u16, text: &'static str) -> Traced {
+        Traced::start_with(config(vec![upstream("web")]), status, text).await
+    }
+
+    async fn start_with(mut config: Config, status: u16, text: &'static str) -> Traced {
         let spans = Arc::new(Mutex::new(Vec::new()));
         let received = Arc::clone(&spans);
         let collector = Instance::http1(move |request| {
@@ -50,7 +55,6 @@ impl Traced {
         })
         .await;
         let instance = Instance::named("one").await;
-        let mut config = config(vec![upstream("web")]);
         config.trace_sample = Some(100);
         config.access_log.otlp = Some(format!("http://{}", collector.address).parse().unwrap());
         let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")])]);
@@ -146,5 +150,41 @@ async fn a_missing_or_invalid_parent_starts_a_trace_with_a_root_span() {
     assert!(
         span_of(&later)["parentSpanId"] == parent && later.contains("tracestate: a=1"),
         "{later}"
+    );
+}
+
+#[tokio::test]
+async fn many_pages_share_the_name_of_their_route() {
+    let settings = "timeouts.settle = '0s'\nedge = { listen = 0, routes = ['*=web'] }";
+    let traced = Traced::start_with(Config::from_toml(settings).unwrap(), 200, "{}").await;
+    let port = crate::edge::port(&traced.sidecar, "http");
+
+    let mut random = fastrand::Rng::with_seed(1);
+    for _ in 0..200 {
+        let page: String = (0..8).map(|_| random.lowercase()).collect();
+        for path in [&format!("/pages/{page}"), "/cart/items"] {
+            assert_eq!(get(port, "a", path).await.0, 200);
+        }
+    }
+
+    let mut names = BTreeSet::new();
+    let spans = traced.end().await;
+    for (_, span) in spans.iter().filter(|(_, span)| span["kind"] == 2) {
+        let name = span["name"].as_str().unwrap();
+        let attributes = span["attributes"].as_array().unwrap();
+        let route = attributes
+            .iter()
+            .find(|it| it["key"] == "http.route")
+            .unwrap();
+        assert_eq!(
+            route["value"]["stringValue"].as_str(),
+            name.strip_prefix("GET ")
+        );
+        names.insert(name);
+    }
+    // The first requests have not proved any name yet.
+    assert_eq!(
+        names,
+        ["GET /*/*", "GET /cart/items", "GET /pages/*"].into()
     );
 }

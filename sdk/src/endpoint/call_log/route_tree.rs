@@ -30,8 +30,9 @@ const METHODS: u64 = 0;
 const ROOT: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
+/// What the calls of one service have shown about its routes.
 #[derive(Debug, Default)]
-pub(super) struct RouteTree {
+pub struct RouteTree {
     prefixes: Vec<Prefix>,
     uses: u64,
     /// Whether names have become values since [`Self::take_change`].
@@ -70,6 +71,13 @@ struct Name {
 }
 
 impl RouteTree {
+    /// Counts a call, and returns its route as a summary would show it now. `is_found` is false
+    /// after status 404.
+    pub fn name(&mut self, route: &CallRoute, is_found: bool) -> CallRoute {
+        let learned = self.learn(route, is_found);
+        self.publish(&learned)
+    }
+
     /// Counts a call, and returns its route without values. `is_found` is false after status 404.
     pub(super) fn learn(&mut self, route: &CallRoute, is_found: bool) -> CallRoute {
         walk(route, |prefix_hash, name| {
