@@ -167,6 +167,13 @@ table! {
         )]
         pub(super) client_requests_max: Option<u32>,
     }
+    added {
+        /// Whether responses with text are compressed with gzip, for clients that accept it. A
+        /// change needs a restart. Default: false.
+        #[serde(default)]
+        #[arg(long, help = "Compress responses with text, such as HTML and JSON, with gzip")]
+        pub(crate) compress: bool,
+    }
 }
 
 /// A route to a service.

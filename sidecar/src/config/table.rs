@@ -96,7 +96,6 @@ pub(super) struct Added {
 }
 
 impl Added {
-    #[allow(dead_code, reason = "only tables with added settings call it")]
     pub(super) fn if_set<T>(key: &'static str, value: &T) -> Option<Added>
     where
         T: serde::Serialize + Default,

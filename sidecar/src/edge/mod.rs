@@ -9,11 +9,13 @@
 //!    `forwarded` tells that service who calls. Otherwise there is a `refusal`.
 //! 3. `concealment` removes what only the inside may know from the response, and what only the
 //!    inside may say from the request.
+//! 4. `compression` decides whether the response is compressed.
 
 pub(crate) mod admission;
 mod certificate_chain;
 mod certificate_files;
 pub(crate) mod certificates;
+pub(crate) mod compression;
 pub(crate) mod concealment;
 mod forwarded;
 pub(crate) mod handshake;

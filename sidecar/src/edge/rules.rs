@@ -55,6 +55,8 @@ pub(crate) struct Route {
     pub(super) to: Destination<PerWorker>,
     pub(super) request_headers: HeaderChanges,
     pub(super) response_headers: HeaderChanges,
+    /// Whether responses with text are compressed.
+    pub(crate) compresses: bool,
 }
 
 pub(super) struct Networks(Vec<IpNet>);
@@ -69,6 +71,7 @@ impl Networks {
 pub(crate) struct Parts<'a> {
     pub(crate) config: &'a EdgeConfig,
     pub(crate) certificates: Option<&'a Arc<Certificates>>,
+    pub(crate) compresses: bool,
     /// Every port, with the number that it has bound.
     pub(crate) ports: &'a [(&'a PortPlan, u16)],
     /// Returns the open upstream for each one in the plans.
@@ -116,6 +119,7 @@ impl Parts<'_> {
             },
             request_headers: plan.request_headers.clone(),
             response_headers: plan.response_headers.clone(),
+            compresses: self.compresses,
         }
     }
 }

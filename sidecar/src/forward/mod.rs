@@ -6,6 +6,7 @@
 //! two `link`s, and `flow` observes them, also the frames of a `websocket`. Selection, pooling and retries are the SDK's.
 
 pub(crate) mod flow;
+mod gzip_body;
 pub(crate) mod headers;
 pub(crate) mod http;
 mod idle_timeout;

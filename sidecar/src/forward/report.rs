@@ -253,6 +253,11 @@ impl Report {
         self.body_bytes += bytes;
     }
 
+    /// Replaces the count of the body's bytes by that of the compressed ones, which the client gets.
+    pub(crate) fn record_compressed_length(&mut self, bytes: u64) {
+        self.body_bytes = bytes;
+    }
+
     /// Notes the end of the response body, with its trailers if it has any.
     #[inline]
     pub(crate) fn record_end(&mut self, trailers: Option<&HeaderMap>) {

@@ -1,6 +1,7 @@
 //! The body of a response to the client: the stream of an instance, or a short text of the sidecar.
 //! Its connection counts as busy while it exists.
 
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
+use super::gzip_body::GzipBody;
 use super::idle_timeout::IdleTimeout;
 use super::report::Report;
 use crate::clients::connection::RequestGuard;
@@ -54,6 +56,8 @@ enum Kind {
         /// The request body may still wait to be asked for; it is not needed after the response.
         _continue_signal: Option<ContinueSignal>,
     },
+    /// Another body, compressed. That one has the report.
+    Gzip(Box<GzipBody<ResponseBody>>),
 }
 
 impl Kind {
@@ -69,6 +73,7 @@ impl Kind {
                 quiet,
                 ..
             } => (body, idle_timeout, quiet),
+            Kind::Gzip(body) => return poll_gzip(body, cx),
         };
 
         if let Some(quiet) = quiet
@@ -105,6 +110,19 @@ impl Kind {
             (failure, BodyError::from(error))
         })
     }
+}
+
+/// Not inlined, so that plain bodies do not pay for it.
+#[inline(never)]
+fn poll_gzip(
+    body: &mut GzipBody<ResponseBody>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<FrameOrFailure>> {
+    let frame = body.poll_frame(cx);
+    if let Some(report) = &mut body.source.0.report {
+        report.record_compressed_length(body.sent_bytes);
+    }
+    frame.map_err(|error| (Failure::Reset, error))
 }
 
 type FrameOrFailure = Result<Frame<Bytes>, (Failure, BodyError)>;
@@ -151,6 +169,12 @@ impl ResponseBody {
     /// Sends a text in place of what the body had.
     pub(super) fn replace_with_text(&mut self, text: Bytes) {
         self.0.kind = Kind::Text((!text.is_empty()).then_some(text));
+    }
+
+    /// Compresses the body with gzip. Call it before [`Self::hold_request_guard`].
+    pub(crate) fn compress(&mut self) {
+        let plain = mem::replace(self, ResponseBody::empty());
+        self.0.kind = Kind::Gzip(Box::new(GzipBody::new(plain)));
     }
 
     /// States the outcome of a failure that the sidecar itself reports.
@@ -275,6 +299,7 @@ impl http_body::Body for ResponseBody {
         match &self.0.kind {
             Kind::Text(text) => text.is_none(),
             Kind::Stream { body, .. } => body.is_end_stream(),
+            Kind::Gzip(body) => body.is_end_stream(),
         }
     }
 
@@ -283,6 +308,7 @@ impl http_body::Body for ResponseBody {
         match &self.0.kind {
             Kind::Text(text) => SizeHint::with_exact(text.as_ref().map_or(0, Bytes::len) as u64),
             Kind::Stream { body, .. } => body.size_hint(),
+            Kind::Gzip(_) => SizeHint::default(),
         }
     }
 }
@@ -304,7 +330,7 @@ impl Drop for ResponseBody {
             report.record_end(None);
         }
         report.finish(match &self.0.kind {
-            Kind::Text(_) => None,
+            Kind::Text(_) | Kind::Gzip(_) => None,
             Kind::Stream { body, .. } => Some((body.endpoint().id(), body.endpoint().authority())),
         });
     }

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 
 use crate::clients::connection::RequestGuard;
 use crate::clients::request_body::RequestBody;
+use crate::edge::compression::Negotiation;
 use crate::edge::concealment;
 use crate::edge::rules::Route;
 use crate::forward::http as forward_http;
@@ -88,6 +89,10 @@ async fn respond(
 ) -> Result<Response<ResponseBody>, Infallible> {
     let is_http1 = request.version() <= Version::HTTP_11;
     report.join_trace(request.headers_mut(), client.worker.trace_sample);
+    let compression = match &edge_route {
+        Some(route) if route.compresses => Some(Negotiation::of(&request)),
+        _ => None,
+    };
 
     let mut response = match (&*target, routed) {
         (_, Err(error)) => error.local_reply(&client, ReplyFormat::of(request.headers())),
@@ -121,6 +126,10 @@ async fn respond(
     // After the report, which needs the headers and the text that a client from outside must not see.
     if client.outside.is_some() {
         concealment::clean_response(&mut response, edge_route.as_deref());
+        // After the headers of the route, which may forbid it.
+        if let Some(compression) = compression {
+            compression.apply(&mut response);
+        }
     }
     response.body_mut().hold_request_guard(busy, is_http1);
     if is_http1 {

@@ -18,7 +18,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use super::edge_ports::{self, EdgePorts, Prepared};
 use crate::clients::capacity::Capacity;
-use crate::config::{Config, EdgeConfig, ListenAddress};
+use crate::config::{Config, EdgeConfig, ExtendedConfig, ListenAddress};
 use crate::edge::certificates::Certificates;
 use crate::edge::status::EdgeStatus;
 use crate::edge::{ingress_entry, plan};
@@ -111,7 +111,7 @@ impl Edge {
     /// waits for its service.
     pub(super) async fn start(
         bound: Option<BoundEdge>,
-        config: &Config,
+        config: &ExtendedConfig,
         directory: &Arc<Directory>,
         workers: &[UnboundedSender<OpenListener>],
         capacity: &Arc<Capacity>,
@@ -126,10 +126,16 @@ impl Edge {
             None
         };
 
+        let compresses = config.written.edge.as_ref().is_some_and(|it| it.compress);
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut edge = Edge {
-            ports: EdgePorts::new(Arc::clone(directory), workers.to_vec(), bound.sockets),
+            ports: EdgePorts::new(
+                Arc::clone(directory),
+                workers.to_vec(),
+                bound.sockets,
+                compresses,
+            ),
             capacity: Arc::clone(capacity),
             certificates: bound.certificates,
             client,

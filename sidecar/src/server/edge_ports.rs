@@ -35,6 +35,8 @@ pub(super) struct EdgePorts {
     pub(super) clients: Arc<Clients>,
     /// Bound sockets that no port has taken yet.
     spare: Inherited,
+    /// Whether the HTTP routes compress their responses.
+    compresses: bool,
     open: Vec<Port>,
     services: Vec<Service>,
 }
@@ -90,12 +92,14 @@ impl EdgePorts {
         directory: Arc<Directory>,
         workers: Vec<UnboundedSender<OpenListener>>,
         spare: Inherited,
+        compresses: bool,
     ) -> EdgePorts {
         EdgePorts {
             directory,
             workers,
             clients: Arc::default(),
             spare,
+            compresses,
             open: Vec::new(),
             services: Vec::new(),
         }
@@ -190,6 +194,7 @@ impl EdgePorts {
         let parts = Parts {
             config,
             certificates,
+            compresses: self.compresses,
             ports: &numbers,
             upstream: &upstream,
         };

@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
-use callboard_sidecar::{Addresses, Config, Error, Server, Source, UpstreamConfig};
+use callboard_sidecar::{
+    Addresses, Config, Error, ExtendedConfig, Inherited, Server, Source, UpstreamConfig,
+};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use http_body_util::combinators::BoxBody;
@@ -185,8 +187,9 @@ pub(crate) struct Sidecar {
 }
 
 impl Sidecar {
-    pub(crate) async fn start(config: Config, source: Source) -> Sidecar {
-        let server = Server::bind_with(config, source).await.unwrap();
+    pub(crate) async fn start(config: impl Into<ExtendedConfig>, source: Source) -> Sidecar {
+        let server = Server::bind_extended(config.into(), source, Inherited::default());
+        let server = server.await.unwrap();
         let addresses = server.addresses().clone();
         let (shutdown, told) = oneshot::channel::<()>();
         let task = tokio::spawn(server.run(async move {
