@@ -65,6 +65,7 @@ impl Registry {
             Command::Federate(command) => self.federate(command, &mut change),
             Command::Release(command) => self.apply_release(command, &mut change),
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
+            Command::Acme(command) => self.apply_acme(command, &mut change),
             Command::Noted(command, note) => {
                 // A note only concerns the history of keys and config entries. It is applied after
                 // the inner command, because a new version needs the raised index.

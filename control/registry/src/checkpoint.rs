@@ -18,17 +18,17 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, QueryBody, RELEASE_COMMANDS, REPLICATION_COMMANDS,
-    RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
+    ACME_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, QueryBody, RELEASE_COMMANDS,
+    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
 };
 use crate::decoder::Decoder;
 use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{
-    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable,
-    DecisionRow, KvKey, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows, SlotTable,
-    Staged, TableIndexes, Tombstones, folded,
+    AclRows, AclTables, AcmeRow, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows,
+    CoordinateTable, DecisionRow, KvKey, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow,
+    SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
@@ -48,6 +48,8 @@ const FORMAT_WITH_FACTS: u8 = 10;
 const FORMAT_WITH_RELEASES: u8 = 11;
 /// [`FORMAT_WITH_RELEASES`] followed by the row of a move from Consul. Written only if there is one.
 const FORMAT_WITH_BRIDGE: u8 = 12;
+/// [`FORMAT_WITH_BRIDGE`] followed by what edges share for ACME. Written only if there is some.
+const FORMAT_WITH_ACME: u8 = 13;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 /// In place of the index after which short-lived keys are forgotten. Something must stand there,
@@ -65,7 +67,7 @@ pub enum CheckpointError {
     /// Another version wrote it.
     #[error(
         "checkpoint format {0} is unknown; this version reads formats {FORMAT} to \
-         {FORMAT_WITH_BRIDGE}"
+         {FORMAT_WITH_ACME}"
     )]
     Format(u8),
     /// The bytes are damaged.
@@ -379,7 +381,9 @@ impl HasRows for Registry {
 impl Registry {
     /// The oldest format that has room for this state, so that earlier releases can read it.
     fn oldest_sufficient_format(&self) -> u8 {
-        if self.bridge.is_some() {
+        if self.has_acme() {
+            FORMAT_WITH_ACME
+        } else if self.bridge.is_some() {
             FORMAT_WITH_BRIDGE
         } else if !self.releases.rows.is_empty() {
             FORMAT_WITH_RELEASES
@@ -440,6 +444,9 @@ impl Registry {
         if format >= FORMAT_WITH_BRIDGE {
             postcard::to_io(&self.bridge, &mut to)?;
         }
+        if format >= FORMAT_WITH_ACME {
+            postcard::to_io(&self.acme.iter().collect::<Vec<_>>(), &mut to)?;
+        }
         Ok(())
     }
 
@@ -461,6 +468,7 @@ impl Registry {
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
+            Some(&FORMAT_WITH_ACME) => ACME_COMMANDS,
             Some(&FORMAT_WITH_BRIDGE) => BRIDGE_COMMANDS,
             Some(&FORMAT_WITH_RELEASES) => RELEASE_COMMANDS,
             Some(&FORMAT_WITH_FACTS) => RISING_INDEX_COMMANDS,
@@ -513,7 +521,7 @@ impl Registry {
         let mut from = Decoder::new(from);
         // Each read can fail in two ways, hence `??`: by an I/O error, or by malformed bytes.
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_BRIDGE).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_ACME).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
 
@@ -547,6 +555,10 @@ impl Registry {
         }
         if format >= FORMAT_WITH_BRIDGE {
             registry.bridge = from.value()??;
+        }
+        if format >= FORMAT_WITH_ACME {
+            let rows: Vec<(Text, AcmeRow)> = from.value()??;
+            registry.acme = rows.into_iter().collect();
         }
 
         // The history is optional in every format, and one of an unknown format is ignored.

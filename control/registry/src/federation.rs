@@ -124,6 +124,7 @@ impl Registry {
             | Command::Federate(_)
             | Command::Release(_)
             | Command::Bridge(_)
+            | Command::Acme(_)
             | Command::Noted(..) => Vec::new(),
         };
 

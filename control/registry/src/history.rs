@@ -165,6 +165,7 @@ impl Registry {
             | Command::Federate(..)
             | Command::Release(..)
             | Command::Bridge(..)
+            | Command::Acme(..)
             | Command::Noted(..) => Vec::new(),
         }
     }

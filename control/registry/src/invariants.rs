@@ -28,6 +28,7 @@ impl Registry {
         self.verify_coordinates()?;
         self.verify_config()?;
         self.verify_autopilot()?;
+        self.verify_acme()?;
         self.verify_mesh()?;
         self.verify_connect()
     }

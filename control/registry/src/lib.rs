@@ -30,6 +30,7 @@
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
 //! | `release`, `bridge` | guarded releases of services; a move from Consul |
+//! | `acme` | what edges share to get certificates |
 //! | `compat` | a move as an earlier release has stored it |
 //! | `global`, `federation`, [`service_copy`] | what datacenters share |
 //! | `excerpt`, `excerpt_changes` | the rows that a client agent gets |
@@ -46,6 +47,7 @@
 //! | fact | a statement that linked datacenters share, such as the deletion of a token |
 
 mod acl;
+mod acme;
 pub mod appendix;
 mod apply;
 mod autopilot;
@@ -92,15 +94,16 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings,
-    BRIDGE_COMMANDS, BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command, CommercialSettings,
-    ConnectCommand, DECISION_COMMANDS, Decision, DecisionCommand, DecisionVerb, Fact, FactKey,
-    Federate, Figures, GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb,
-    LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
-    NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
-    RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal,
-    Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS,
-    Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+    ACME_COMMANDS, ADDRESS_COMMANDS, AclCommand, AclRefusal, AcmeCommand, Author, AutopilotCommand,
+    AutopilotSettings, BRIDGE_COMMANDS, BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command,
+    CommercialSettings, ConnectCommand, DECISION_COMMANDS, Decision, DecisionCommand, DecisionVerb,
+    Fact, FactKey, Federate, Figures, GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition,
+    KvVerb, LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
+    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody,
+    QueryCommand, RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS,
+    ROOTS_MAX, Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb,
+    SECRET_COMMANDS, Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
+    known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -116,8 +119,8 @@ pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
 pub use table::{
-    AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation, QueryRow,
-    ServiceRow, Spool, StoredPiece, Version,
+    AcmeRow, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
+    QueryRow, ServiceRow, Spool, StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};
 pub use topic_size::is_many;

@@ -82,9 +82,12 @@ impl Registry {
             }
         }
 
-        // A read of a service waits on the index of that service.
+        // A read of a service, or of what edges share, waits on the index of that row.
         for name in self.services.clone().keys() {
             self.services[name].index = at;
+        }
+        for edge in self.acme.clone().keys() {
+            self.acme[edge].modified = at;
         }
 
         // Every other read has the index of a table, so all of these rise.

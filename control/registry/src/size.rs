@@ -9,8 +9,8 @@ use imbl::ordmap::DiffItem;
 use serde::Serialize;
 
 use crate::command::{
-    AclCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand, Registration,
-    ReleaseCommand, RowVerb, TxnOp, Write,
+    AclCommand, AcmeCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand,
+    Registration, ReleaseCommand, RowVerb, TxnOp, Write,
 };
 use crate::state::Registry;
 use crate::table::ConfigRow;
@@ -47,6 +47,7 @@ impl SizeMeter {
         track(bytes, &mut seen.acl.roles, &now.acl.roles, encoded);
         track(bytes, &mut seen.acl.methods, &now.acl.methods, encoded);
         track(bytes, &mut seen.acl.rules, &now.acl.rules, encoded);
+        track(bytes, &mut seen.acme, &now.acme, encoded);
         *bytes
     }
 }
@@ -128,6 +129,8 @@ impl Registry {
             Command::Release(ReleaseCommand::Put(release)) => {
                 self.release(release.service.as_str()).is_none()
             }
+            // Certificates must be renewed at the quota too.
+            Command::Acme(AcmeCommand::Set { edge, .. }) => self.acme(edge).is_none(),
             // Only a new or longer entry counts: deleting one of several intentions also writes the
             // entry, and must work at the quota.
             Command::ConfigSet { body, .. } => {
@@ -187,6 +190,7 @@ impl Registry {
             | Command::Federate(..)
             | Command::Release(..)
             | Command::Bridge(..)
+            | Command::Acme(AcmeCommand::Delete { .. })
             | Command::Noted(..) => false,
         }
     }

@@ -11,9 +11,9 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::PrimaryRow;
 use crate::row::{CheckRow, InstanceRow};
 use crate::table::{
-    AclTables, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow,
-    Federation, HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow,
-    SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    AclTables, AcmeRow, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
+    DecisionRow, Federation, HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable,
+    ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -54,6 +54,8 @@ pub struct Registry {
     pub(crate) primary: Option<PrimaryRow>,
     pub(crate) federation: Federation,
     pub(crate) bridge: Option<Arc<BridgeRow>>,
+    /// By the name of the edges.
+    pub(crate) acme: OrdMap<Text, AcmeRow>,
     pub(crate) history: HistoryTable,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.

@@ -44,6 +44,8 @@ pub enum Topic {
     Primary,
     /// The row of a move from Consul.
     Bridge,
+    /// What the edges with this name share to get certificates.
+    Acme(Text),
     /// The limits of the history, or versions that were removed.
     History,
     /// Every key with a prefix. Readers wait on it; writes report [`Topic::Key`].

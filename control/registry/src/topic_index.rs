@@ -25,6 +25,7 @@ impl Registry {
             Topic::Queries => self.queries_index(),
             Topic::Coordinates => self.coordinates_index(),
             Topic::Bridge => self.bridge_index(),
+            Topic::Acme(edge) => self.acme_index(edge),
             Topic::Node(_)
             | Topic::CaSerial
             | Topic::Autopilot

@@ -38,6 +38,7 @@ impl Registry {
             | Topic::Autopilot
             | Topic::Primary
             | Topic::Bridge
+            | Topic::Acme(_)
             | Topic::History => 0,
         };
         rows >= LARGE_ROWS

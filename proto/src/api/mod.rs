@@ -5,6 +5,8 @@
 
 #[cfg(feature = "server")]
 pub mod acl;
+#[doc(hidden)]
+pub mod acme;
 pub mod agent;
 pub mod catalog;
 pub mod check;

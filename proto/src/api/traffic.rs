@@ -38,6 +38,8 @@ pub const ENDPOINT_ROUTES_MAX: usize = 256;
 pub const OVERDUE_MS: u32 = 5_000;
 /// The maximum number of certificates of an edge in a summary, and that of its faults.
 pub const EDGE_ROWS_MAX: usize = 8;
+/// The maximum number of routes of an edge in a summary.
+pub const EDGE_ROUTES_MAX: usize = 32;
 /// The maximum length of a name or a fault of an edge, in bytes.
 pub const EDGE_TEXT_MAX: usize = 256;
 /// The upper bounds of the buckets of [`Durations`], in microseconds.
@@ -108,6 +110,73 @@ pub struct EdgeState {
     /// The requests that it has refused itself in about the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<EdgeRefusals>,
+    /// Its first routes; at most 32.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub routes: Vec<EdgeRoute>,
+    /// The number of its further routes, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routes_omitted: Option<u32>,
+    /// The certificates that it could not get by ACME; at most 8.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub failed_orders: Vec<FailedOrder>,
+}
+
+/// A route of an edge.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct EdgeRoute {
+    /// A host with the beginning of a path, or `:PORT` for TCP.
+    pub from: String,
+    /// The name of a service, or the target of a redirect.
+    pub to: String,
+    /// Whether it redirects.
+    pub is_redirect: bool,
+}
+
+/// A certificate that an edge could not get by ACME.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct FailedOrder {
+    /// The host name.
+    pub name: String,
+    /// The kind of the failure.
+    pub cause: OrderFailure,
+    /// The words of the CA, or of the system.
+    pub detail: String,
+    /// The time of the next attempt, in seconds since 1970.
+    pub retry_at: i64,
+}
+
+/// Why a CA has issued no certificate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum OrderFailure {
+    /// The CA finds no address for the name.
+    Dns,
+    /// The CA cannot connect to port 80 of the name.
+    Connection,
+    /// Something else than these edges responds at the name.
+    WrongResponse,
+    /// A rate limit of the CA is reached.
+    RateLimited,
+    /// The CA does not respond, or has a fault of its own.
+    CaAway,
+    /// The CA refuses for another reason.
+    #[default]
+    #[serde(other)]
+    Refused,
 }
 
 /// The requests that an edge has passed to no service.

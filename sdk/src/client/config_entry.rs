@@ -131,7 +131,7 @@ impl ConfigEntryApi<'_> {
             key: key.clone(),
             store: self.client.base.store(&format!("config/entry/{key}")),
             query: QueryLoop::config_entry(&registry, kind, name),
-            values_of: move |entry| Ok(vec![RawValue::of_config_entry(key.clone(), &entry)]),
+            values_of: move |entry| Ok(vec![RawValue::of_indexed_json(key.clone(), &entry)]),
         };
         source.watch(&registry, Box::new(json), KnownValues::value)
     }

@@ -15,6 +15,8 @@ mod locks;
 
 mod groups;
 
+#[cfg(feature = "tls")]
+mod acme;
 mod agent;
 mod base;
 mod call_source;

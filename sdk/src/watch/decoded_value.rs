@@ -68,7 +68,7 @@ impl RawValue {
         }
     }
 
-    pub(crate) fn of_config_entry(key: String, entry: &serde_json::Value) -> Self {
+    pub(crate) fn of_indexed_json(key: String, entry: &serde_json::Value) -> Self {
         Self {
             key,
             index: Index(entry["ModifyIndex"].as_u64().unwrap_or_default()),

@@ -79,6 +79,11 @@ impl QueryLoop<serde_json::Value> {
     /// Builds the loop for one config entry.
     pub(crate) fn config_entry(registry: &RegistryHandle, kind: &str, name: &str) -> Self {
         let path = format!("/v1/config/{}/{}", escape(kind), escape(name));
+        Self::indexed_json(registry, path)
+    }
+
+    /// Builds the loop for one JSON object that has a `ModifyIndex`.
+    pub(crate) fn indexed_json(registry: &RegistryHandle, path: String) -> Self {
         let query = Self::json(registry, path, BlockingQuery::new(query_settings(registry)));
         Self {
             modified: Some(|entry| Index(entry["ModifyIndex"].as_u64().unwrap_or_default())),

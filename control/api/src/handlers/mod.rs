@@ -2,6 +2,7 @@
 //! `route_table` lists.
 
 pub(crate) mod acl;
+pub(crate) mod acme;
 pub(crate) mod agent;
 pub(crate) mod catalog;
 pub(crate) mod changes;

@@ -237,8 +237,8 @@ async fn check_servers_can_read(
     }
 
     let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
-                  datacenters, a move from Consul or more than 1 GiB, which a server of \
-                  an earlier release cannot read; upgrade all servers first";
+                  datacenters, a move from Consul, certificates of edges or more than 1 GiB, \
+                  which a server of an earlier release cannot read; upgrade all servers first";
     Err(Failure::BadRequest(reason.to_owned()))
 }
 

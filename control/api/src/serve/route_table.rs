@@ -9,9 +9,9 @@ use http::{HeaderValue, Method};
 use serde_json::{Map, Value};
 
 use crate::handlers::{
-    acl, agent, catalog, changes, config_entry, config_plan, connect, coordinate, decisions, event,
-    gateway, health, history, kv, operator, problems, prometheus, query, release, resolve, session,
-    snapshot, status, traffic, txn, ui, xds,
+    acl, acme, agent, catalog, changes, config_entry, config_plan, connect, coordinate, decisions,
+    event, gateway, health, history, kv, operator, problems, prometheus, query, release, resolve,
+    session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::response::reply;
 use crate::route::schema::schema_of;
@@ -49,6 +49,7 @@ static FAMILIES: &[&[Route]] = &[
     connect::intentions::ROUTES,
     coordinate::ROUTES,
     decisions::ROUTES,
+    acme::ROUTES,
     event::ROUTES,
     gateway::ROUTES,
     health::ROUTES,

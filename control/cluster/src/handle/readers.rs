@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard_registry::{BRIDGE_COMMANDS, RELEASE_COMMANDS};
+use callboard_registry::{ACME_COMMANDS, BRIDGE_COMMANDS, RELEASE_COMMANDS};
 
 use crate::handle::Cluster;
 
@@ -34,5 +34,11 @@ impl Cluster {
     pub async fn reads_bridge(&self, patience: Duration) -> bool {
         let is_in_use = self.registry().bridge().is_some();
         is_in_use || self.all_read(BRIDGE_COMMANDS, patience).await
+    }
+
+    /// As [`Self::reads_releases`], for what edges share to get certificates.
+    pub async fn reads_acme(&self, patience: Duration) -> bool {
+        let is_in_use = self.registry().has_acme();
+        is_in_use || self.all_read(ACME_COMMANDS, patience).await
     }
 }

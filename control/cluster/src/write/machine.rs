@@ -138,6 +138,7 @@ fn may_take_long(command: &Command) -> bool {
         | Command::Federate(_)
         | Command::Release(_)
         | Command::Bridge(_)
+        | Command::Acme(_)
         | Command::Decide(_)
         | Command::KeepAddresses(MeshWrite::Register(_) | MeshWrite::Decide(_))
         | Command::Noted(..) => false,

@@ -1,7 +1,9 @@
-//! Judges what the edges report: certificates that expire, and files or entries that they cannot
-//! use. Pure.
+//! Judges what the edges report: certificates that expire or that a CA does not issue, and files or
+//! entries that they cannot use. Pure.
 
-use callboard_proto::api::traffic::EdgeCertificate;
+use std::collections::BTreeSet;
+
+use callboard_proto::api::traffic::{EdgeCertificate, FailedOrder, OrderFailure};
 
 use callboard_common::tls::Certificate;
 
@@ -12,7 +14,7 @@ use super::report::Report;
 use super::upkeep;
 
 const RENEW: &str = "renew it in the edge's --cert-dir, or remove it there; the edge needs no \
-                     restart";
+                     restart. With --acme, mend the cause of its failed order";
 const CORRECT: &str =
     "correct it at the edge; instead of a broken file or entry, it uses the last one";
 
@@ -20,6 +22,7 @@ const CORRECT: &str =
 /// expires soon or is not valid.
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     let traffic = facts.traffic.as_ref().and_then(ReadResult::value);
+    let mut judged_orders = BTreeSet::new();
     for edge in traffic.iter().flat_map(|traffic| &traffic.edge_proxies) {
         let name = match edge.state.host.as_str() {
             "" => edge.caller.clone(),
@@ -69,12 +72,64 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
                 .of_service(&edge.caller);
         }
 
+        // Edges of one name share their orders, so only the first of them counts.
+        for order in &edge.state.failed_orders {
+            if judged_orders.insert((&edge.caller, &order.name)) {
+                let (text, remedy) = describe_order(order, facts.now);
+                let subject = format!("certificate for {} of {}", order.name, edge.caller);
+                report
+                    .add(
+                        (Severity::Warning, Kind::Edge),
+                        subject.as_str(),
+                        text,
+                        remedy,
+                    )
+                    .of_service(&edge.caller);
+            }
+        }
+
         for fault in &edge.state.faults {
             let kind = (Severity::Warning, Kind::Edge);
             let problem = report.add(kind, name.as_str(), fault.as_str(), CORRECT);
             problem.of_service(&edge.caller);
         }
     }
+}
+
+/// Returns why a CA has issued no certificate, and the remedy.
+fn describe_order(order: &FailedOrder, now: i64) -> (String, &'static str) {
+    let (cause, remedy) = match order.cause {
+        OrderFailure::Dns => (
+            "the CA finds no address for the name",
+            "give the name the addresses of the edges in public DNS",
+        ),
+        OrderFailure::Connection => (
+            "the CA cannot connect to port 80",
+            "open port 80 of the edges in the firewall, and check the name's A and AAAA records",
+        ),
+        OrderFailure::WrongResponse => (
+            "the name leads to another server",
+            "let all A and AAAA records of the name lead to these edges",
+        ),
+        OrderFailure::RateLimited => (
+            "a rate limit of the CA is reached",
+            "wait, and make trials with the CA's staging directory",
+        ),
+        OrderFailure::CaAway => (
+            "the CA is not available",
+            "check that the edges reach --acme-directory, and trust its certificate",
+        ),
+        _ => (
+            "the CA refuses",
+            "correct the host in the route, or put a certificate for it into --cert-dir",
+        ),
+    };
+
+    let minutes = ((order.retry_at - now + 59) / 60).max(1);
+    let detail = &order.detail;
+    let text =
+        format!("the order has failed: {cause} ({detail}); next attempt within {minutes} min");
+    (text, remedy)
 }
 
 /// ACME clients begin to renew when a third of the lifetime is left, and look only twice a day. So

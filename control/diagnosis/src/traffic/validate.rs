@@ -6,9 +6,9 @@ use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::latencies::BUCKETS;
 use callboard_proto::api::traffic::{
     BAD_CALL_ROWS_MAX, CONTAINER_TEXT_MAX, CONTAINERS_MAX, CallSample, ContainerHost,
-    EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX, ENDPOINTS_MAX, EdgeState, FAILURE_TEXT_MAX,
-    FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX,
-    ServiceCalls, TrafficSummary,
+    EDGE_ROUTES_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX, ENDPOINTS_MAX, EdgeState,
+    FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, ROUTES_MAX, SAMPLES_MAX, SERVICES_MAX,
+    SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
 };
 use callboard_proto::name::NAME_MAX;
 
@@ -96,18 +96,38 @@ fn validate_edge(edge: &EdgeState) -> Result<(), String> {
         .refused
         .iter()
         .flat_map(|it| [&it.wanted_host, &it.similar_host]);
-    let mut texts = names.chain(wanted).chain(&edge.faults).chain([&edge.host]);
-    if edge.certificates.len().max(edge.faults.len()) > EDGE_ROWS_MAX
+    let routes = edge.routes.iter().flat_map(|it| [&it.from, &it.to]);
+    let orders = edge
+        .failed_orders
+        .iter()
+        .flat_map(|it| [&it.name, &it.detail]);
+    let mut texts = names
+        .chain(wanted)
+        .chain(routes)
+        .chain(orders)
+        .chain(&edge.faults)
+        .chain([&edge.host]);
+
+    let rows = [
+        edge.certificates.len(),
+        edge.faults.len(),
+        edge.failed_orders.len(),
+    ];
+    if rows.iter().any(|count| *count > EDGE_ROWS_MAX)
+        || edge.routes.len() > EDGE_ROUTES_MAX
         || !texts.all(|text| text.len() <= EDGE_TEXT_MAX && is_printable(text))
     {
         return Err(format!(
-            "Invalid Edge: at most {EDGE_ROWS_MAX} Certificates and Faults, with texts of \
-             {EDGE_TEXT_MAX} printable ASCII characters"
+            "Invalid Edge: at most {EDGE_ROWS_MAX} Certificates, Faults and FailedOrders and \
+             {EDGE_ROUTES_MAX} Routes, with texts of {EDGE_TEXT_MAX} printable ASCII characters"
         ));
     }
 
     let certificates = edge.certificates.iter();
-    let mut times = certificates.flat_map(|row| [row.not_before, row.not_after]);
+    let retries = edge.failed_orders.iter().map(|it| it.retry_at);
+    let mut times = certificates
+        .flat_map(|row| [row.not_before, row.not_after])
+        .chain(retries);
     if !times.all(|time| TIMES.contains(&time)) {
         return Err("Invalid Edge: a time of a certificate is in the years 0 to 9999".to_owned());
     }

@@ -41,6 +41,7 @@ impl<'a> LocalWrite<'a> {
             | Command::Federate(_)
             | Command::Release(_)
             | Command::Bridge(_)
+            | Command::Acme(_)
             | Command::Noted(..) => None,
         }
     }

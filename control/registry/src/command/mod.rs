@@ -5,6 +5,7 @@
 //! reported by its [`Outcome`].
 
 mod acl;
+mod acme;
 mod autopilot;
 mod bridge;
 mod connect;
@@ -25,6 +26,7 @@ pub(crate) mod value_bytes;
 mod write;
 
 pub use acl::{AclCommand, AclRefusal, NewTokens, Write};
+pub use acme::AcmeCommand;
 pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
 pub use bridge::{BridgeCommand, BridgeRequest, LedgerEntry, LedgerPage};
 pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
@@ -38,8 +40,9 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, RELEASE_COMMANDS,
-    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
+    ACME_COMMANDS, ADDRESS_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS,
+    RELEASE_COMMANDS, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
+    entry_beginning, known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};

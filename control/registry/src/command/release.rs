@@ -23,8 +23,10 @@ pub const RISING_INDEX_COMMANDS: u32 = 5;
 pub const RELEASE_COMMANDS: u32 = 6;
 /// The number of [`Command::Bridge`].
 pub const BRIDGE_COMMANDS: u32 = 7;
+/// The number of [`Command::Acme`].
+pub const ACME_COMMANDS: u32 = 8;
 /// The number of the newest commands that this release reads.
-pub const NEWEST_COMMANDS: u32 = BRIDGE_COMMANDS;
+pub const NEWEST_COMMANDS: u32 = ACME_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of
 /// its own: a member skips an entry that it cannot read if it knows the name. A new name is the
 /// version of the workspace, raised in the same change. Stored logs fix the first four names,
@@ -37,6 +39,7 @@ const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [
     b"\x050.6.0",
     b"\x0e0.6.0+releases",
     b"\x0c0.6.0+bridge",
+    b"\x050.8.0",
 ];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every
@@ -69,6 +72,7 @@ fn number(command: &Command) -> Option<u32> {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
+        Command::Acme(_) => Some(ACME_COMMANDS),
         Command::Bridge(_) => Some(BRIDGE_COMMANDS),
         Command::Release(_) => Some(RELEASE_COMMANDS),
         Command::Replicate(write) if write.has_release() => Some(RELEASE_COMMANDS),

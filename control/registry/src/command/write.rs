@@ -10,6 +10,7 @@ use callboard_proto::{CheckId, CheckStatus, Index, Instance, InstanceId, NodeNam
 use serde::{Deserialize, Serialize};
 
 use super::acl::AclCommand;
+use super::acme::AcmeCommand;
 use super::autopilot::AutopilotCommand;
 use super::bridge::BridgeCommand;
 use super::connect::ConnectCommand;
@@ -145,6 +146,8 @@ pub enum Command {
     Release(ReleaseCommand),
     /// Changes the move from Consul.
     Bridge(BridgeCommand),
+    /// Changes what edges share to get certificates.
+    Acme(AcmeCommand),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
     /// must stay the last.
     #[serde(skip)]
@@ -236,6 +239,7 @@ impl Command {
             | Command::Federate(_)
             | Command::Release(_)
             | Command::Bridge(_)
+            | Command::Acme(_)
             | Command::Noted(..) => false,
         }
     }
@@ -277,7 +281,8 @@ impl Command {
             | Command::Replicate(_)
             | Command::Federate(_)
             | Command::Release(_)
-            | Command::Bridge(_)) => return other,
+            | Command::Bridge(_)
+            | Command::Acme(_)) => return other,
         })
     }
 }

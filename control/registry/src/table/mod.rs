@@ -3,6 +3,7 @@
 //! A table keeps its own indexes consistent; rules between tables are the registry's.
 
 mod acl;
+mod acme;
 mod autopilot;
 mod bridge;
 mod config_entry;
@@ -24,6 +25,7 @@ mod staged;
 mod tombstones;
 
 pub(crate) use acl::{AclChanged, AclRows, AclTables};
+pub use acme::AcmeRow;
 pub use autopilot::AutopilotRow;
 pub use bridge::{BridgeBoard, BridgeRow};
 pub use config_entry::ConfigRow;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use callboard_proto::api::traffic::{
-    BAD_CALL_ROWS_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX, ENDPOINTS_MAX, EdgeState,
-    ROUTES_MAX, RouteCalls, SAMPLES_MAX, SERVICES_MAX, SUMMARY_ROUTES_MAX, ServiceCalls,
-    TrafficSummary,
+    BAD_CALL_ROWS_MAX, EDGE_ROUTES_MAX, EDGE_ROWS_MAX, EDGE_TEXT_MAX, ENDPOINT_ROUTES_MAX,
+    ENDPOINTS_MAX, EdgeState, ROUTES_MAX, RouteCalls, SAMPLES_MAX, SERVICES_MAX,
+    SUMMARY_ROUTES_MAX, ServiceCalls, TrafficSummary,
 };
 
 /// The number of services in a summary that is expected to be refused. The registry reads only a
@@ -52,14 +52,27 @@ pub(super) fn limit_size(summary: &mut TrafficSummary) {
     }
 }
 
-/// Keeps the certificates that expire first and the first faults, with texts in printable ASCII.
+/// Keeps the certificates that expire first and the first other rows, in printable ASCII.
 fn limit_edge(edge: &mut EdgeState) {
     edge.certificates.sort_by_key(|row| row.not_after);
     edge.certificates.truncate(EDGE_ROWS_MAX);
     edge.faults.truncate(EDGE_ROWS_MAX);
+    edge.failed_orders.truncate(EDGE_ROWS_MAX);
+    if edge.routes.len() > EDGE_ROUTES_MAX {
+        edge.routes_omitted = Some((edge.routes.len() - EDGE_ROUTES_MAX) as u32);
+        edge.routes.truncate(EDGE_ROUTES_MAX);
+    }
 
     let names = edge.certificates.iter_mut().map(|row| &mut row.name);
-    for text in names.chain(&mut edge.faults) {
+    let routes = edge
+        .routes
+        .iter_mut()
+        .flat_map(|it| [&mut it.from, &mut it.to]);
+    let orders = edge
+        .failed_orders
+        .iter_mut()
+        .flat_map(|it| [&mut it.name, &mut it.detail]);
+    for text in names.chain(routes).chain(orders).chain(&mut edge.faults) {
         *text = text.replace(|letter| !matches!(letter, ' '..='~'), "?");
         text.truncate(EDGE_TEXT_MAX);
     }
@@ -70,6 +83,8 @@ pub(super) fn remove_symptoms(summary: &mut TrafficSummary) {
     summary.life = None;
     if let Some(edge) = &mut summary.edge {
         edge.refused = None;
+        edge.routes.clear();
+        edge.routes_omitted = None;
     }
 
     for calls in all_calls(summary) {

@@ -167,6 +167,31 @@ pub(super) const ROWS: &[Row] = &[
         "",
         Write(r#"'node:write' on "n1""#),
     ),
+    // What edges share for ACME. It has private keys, so reading needs the right to write.
+    (
+        "PUT",
+        "/v1/acme/state/web?cas=0",
+        "{}",
+        Write(r#"'service:write' on "web""#),
+    ),
+    (
+        "GET",
+        "/v1/acme/state/web",
+        "",
+        Write(r#"'service:write' on "web""#),
+    ),
+    (
+        "PUT",
+        "/v1/acme/renew/web?host=a.test",
+        "",
+        Write(r#"'service:write' on "web""#),
+    ),
+    (
+        "DELETE",
+        "/v1/acme/state/web",
+        "",
+        Write(r#"'service:write' on "web""#),
+    ),
     // Traffic summaries.
     (
         "PUT",
