@@ -8,7 +8,8 @@
 //!
 //! Each module imports only those before it.
 //!
-//! 1. `system`, `error`: what only Linux has; why the process did not start, or stopped early.
+//! 1. `system`, `error`, `web_client`: what only Linux has; why the process did not start, or
+//!    stopped early; requests to servers outside the catalog.
 //! 2. `config`: the settings, from flags, the environment and a file.
 //! 3. `outcome`: how a call ends, and the status for each kind of failure.
 //! 4. `ports`: listening sockets, which are bound, inherited, or handed to a new process.
@@ -56,6 +57,7 @@ mod server;
 mod system;
 mod telemetry;
 mod upstreams;
+mod web_client;
 mod worker;
 
 pub use config::{

@@ -91,7 +91,8 @@ fn a_service_or_removal_that_cannot_work_is_refused_with_the_reason() {
         ("-host s2 -service web -- app", 3, "no host s2; known: s1"),
         ("-service web -- app", 2, "-host"),
         ("-host s1 -service web", 2, "web has no command"),
-        ("-host s1 -service web=80 -- app", 2, "chooses the port"),
+        ("-host s1 -service web=8501 -- app", 2, "another use"),
+        ("-host s1 -edge -acme example.com", 2, "an email address"),
         (
             "-host s1 -service web -public 8501 -- app",
             2,

@@ -10,6 +10,7 @@
 //! | `login`, `pod` | logins, the hooks of a pod, and what the sidecar takes from one |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
 //! | `edge`, `visitors` | an edge with its entry and its problems; with Chromium, Express and a crowd |
+//! | `acme` | edges that get their certificates from Pebble, a CA for tests |
 //! | `diagnosis` | incidents and harmless events in a chain of services, and the problems that they raise |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
@@ -21,6 +22,7 @@
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
+mod acme;
 mod application;
 mod busy_application;
 mod certificate_files;

@@ -31,7 +31,7 @@ const HTTPS_PORT: u16 = 443;
 /// The ports at which a sidecar accepts traffic from outside, and their routes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EdgeConfig {
-    /// The port of the HTTP routes, if there are any. It speaks TLS if there is a `cert_dir`.
+    /// The port of the HTTP routes, if there are any. It speaks TLS with a `cert_dir` or ACME.
     pub listen: Option<SocketAddr>,
     /// The port that redirects plain HTTP to HTTPS.
     pub listen_http: Option<SocketAddr>,
@@ -96,20 +96,20 @@ table! {
         pub(super) redirects: Vec<Parsed<RedirectConfig>>,
 
         /// Address of the HTTP routes; `:PORT` is that port on all addresses. Default: `:443` with
-        /// `cert_dir`, otherwise `:80`.
+        /// `cert_dir` or `acme`, otherwise `:80`.
         #[arg(
             long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_LISTEN",
             help = "Address of the HTTP routes; :PORT is on all addresses [default: :443 \
-                with --cert-dir, else :80]"
+                with --cert-dir or --acme, else :80]"
         )]
         pub(super) listen: Option<Listen>,
 
-        /// Address that redirects plain HTTP to HTTPS, or `off`. Default: port 80 if `listen` has
-        /// port 443 and TLS, otherwise `off`.
+        /// Address that redirects plain HTTP to HTTPS, or `off`. Default: port 80 with `acme`, or
+        /// if `listen` has port 443 and TLS; otherwise `off`.
         #[arg(
             long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_LISTEN_HTTP",
             help = "Address that redirects plain HTTP to HTTPS, or off [default: port 80 \
-                beside port 443]"
+                beside port 443, or with --acme]"
         )]
         pub(super) listen_http: Option<RedirectPort>,
 
@@ -168,6 +168,29 @@ table! {
         pub(super) client_requests_max: Option<u32>,
     }
     added {
+        /// Email address for an account at the CA. With it, the edge gets and renews the
+        /// certificates of its hosts by ACME, and accepts the CA's terms. Default: no ACME.
+        #[arg(
+            long, value_name = "EMAIL", env = "CALLBOARD_SIDECAR_ACME",
+            help = "Get certificates from Let's Encrypt with this email address, and accept its \
+                terms"
+        )]
+        pub(super) acme: Option<String>,
+
+        /// URL of the ACME directory of the CA. Default: that of Let's Encrypt.
+        #[arg(
+            long, value_name = "URL", env = "CALLBOARD_SIDECAR_ACME_DIRECTORY",
+            help = "ACME directory of a staging or private CA [default: Let's Encrypt]"
+        )]
+        pub(super) acme_directory: Option<String>,
+
+        /// File with the root certificates that are trusted for that URL. Default: the system's.
+        #[arg(
+            long, value_name = "FILE", env = "CALLBOARD_SIDECAR_ACME_CA_FILE",
+            help = "Root certificates that are trusted for that directory [default: the system's]"
+        )]
+        pub(super) acme_ca_file: Option<PathBuf>,
+
         /// Whether responses with text are compressed with gzip, for clients that accept it. A
         /// change needs a restart. Default: false.
         #[serde(default)]
@@ -244,6 +267,7 @@ impl EdgeLayer {
         calls: &CallConfig,
         connections_max: usize,
     ) -> Result<EdgeConfig, Error> {
+        self.check_acme()?;
         let mut routes = Vec::new();
         for route in self.routes {
             routes.push(finish_route(route, general, calls)?);
@@ -254,23 +278,35 @@ impl EdgeLayer {
             ));
         }
 
-        let has_tls = self.cert_dir.is_some();
+        let has_acme = self.acme.is_some();
+        let has_tls = self.cert_dir.is_some() || has_acme;
+        let bind = self.bind.unwrap_or_else(all_addresses);
         let listen = http_port(self.listen, &routes, has_tls)?;
-        // By default, only HTTPS on its standard port gets a port that redirects to it.
+        // By default, only HTTPS on its standard port gets a port that redirects to it. But a CA
+        // always asks there for the proof that a host is ours.
         let listen_http = match self.listen_http {
             Some(RedirectPort(address)) => address.map(tcp_address).transpose()?,
+            None if has_acme => Some(SocketAddr::new(
+                listen.map_or(bind, |it| it.ip()),
+                HTTP_PORT,
+            )),
             None => listen
                 .filter(|listen| has_tls && listen.port() == HTTPS_PORT)
                 .map(|listen| SocketAddr::new(listen.ip(), HTTP_PORT)),
         };
         if listen_http.is_some() && !has_tls {
             return Err(Error::usage(
-                "edge: listen_http redirects to HTTPS, which needs cert_dir",
+                "edge: listen_http redirects to HTTPS, which needs cert_dir or acme",
             ));
         }
         if has_tls && listen.is_none() && !routes.is_empty() {
             return Err(Error::usage(
-                "edge: cert_dir needs an HTTP route; a TCP route passes TLS on unchanged",
+                "edge: cert_dir and acme need an HTTP route; a TCP route passes TLS on unchanged",
+            ));
+        }
+        if has_acme && listen.is_some() && listen_http.is_none() {
+            return Err(Error::usage(
+                "edge: acme needs listen_http, where the CA asks for the proof that a host is ours",
             ));
         }
 
@@ -290,7 +326,7 @@ impl EdgeLayer {
             cert_dir: self.cert_dir,
             routes,
             redirects: self.redirects.into_iter().map(|Parsed(it)| it).collect(),
-            bind: self.bind.unwrap_or_else(all_addresses),
+            bind,
             calls: calls.clone(),
             trusted_proxies: networks(self.trusted_proxies),
             proxy_protocol_from: networks(self.proxy_protocol_from),

@@ -17,7 +17,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::config::{Config, Flags};
+    use crate::config::{ExtendedConfig, Flags};
     use crate::error::Error;
 
     #[derive(Parser)]
@@ -28,9 +28,9 @@ mod tests {
         edge: EdgeFlags,
     }
 
-    fn load(line: &str) -> Result<Config, Error> {
+    fn load(line: &str) -> Result<ExtendedConfig, Error> {
         let command = Command::parse_from(["edge"].into_iter().chain(line.split_whitespace()));
-        Config::load(command.flags.with_edge(command.edge))
+        ExtendedConfig::load(command.flags.with_edge(command.edge))
     }
 
     #[test]
@@ -50,11 +50,18 @@ mod tests {
             ),
             ("--route :5432=db", None, None),
             ("--cert-dir /c", None, None),
+            ("--route a=web --acme a@b", Some(443), Some(80)),
+            (
+                "--route a=web --acme a@b --listen :8443",
+                Some(8443),
+                Some(80),
+            ),
+            ("--acme a@b", None, Some(80)),
         ] {
             let config = load(line).unwrap();
             assert_eq!(config.name(), Some("edge"));
 
-            let edge = config.edge.unwrap();
+            let edge = config.base.edge.unwrap();
             let ports = [edge.listen, edge.listen_http].map(|it| Some(it?.port()));
             assert_eq!(ports, [listen, listen_http], "{line}");
             assert!(edge.listen.is_none_or(|it| it.ip().is_unspecified()));
@@ -68,6 +75,11 @@ mod tests {
             ("--route a=web --listen unix:/run/a", "unix:/run/a"),
             ("--route a=web --listen-http :80", "cert_dir"),
             ("--route :1=db --cert-dir /c", "TCP route"),
+            ("--route :1=db --acme a@b", "TCP route"),
+            ("--route a=web --acme example.com", "email address"),
+            ("--route a=web --acme a@b --listen-http off", "listen_http"),
+            ("--acme a@b --acme-directory http://ca/", "https://"),
+            ("--acme-ca-file /c", "need acme"),
             ("--route a=web --bind 127.0.0.1", "bind"),
             ("--route a=web --redirect a=b", "given twice"),
             ("--route :1=db --redirect a=b", "HTTP route"),

@@ -6,6 +6,7 @@
 //! added to it. The whole [`Config`] is only used to start things; the path of a request gets the
 //! small structs.
 
+mod acme;
 mod address;
 mod calls;
 mod check;
@@ -34,6 +35,7 @@ mod upstream;
 mod upstream_layer;
 mod value;
 
+pub(crate) use acme::AcmeConfig;
 pub use address::ListenAddress;
 pub use calls::{CallConfig, EjectionConfig};
 pub(crate) use check::check;

@@ -95,12 +95,17 @@ impl RedirectTarget {
 
 impl fmt::Display for RedirectConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}=", self.taken())?;
-        if let Some(scheme) = &self.to.scheme {
+        write!(f, "{}={}", self.taken(), self.to)
+    }
+}
+
+impl fmt::Display for RedirectTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(scheme) = &self.scheme {
             write!(f, "{scheme}://")?;
         }
-        let authority = self.to.authority.as_ref().map_or("", Authority::as_str);
-        write!(f, "{authority}{}", self.to.path)
+        let authority = self.authority.as_ref().map_or("", Authority::as_str);
+        write!(f, "{authority}{}", self.path)
     }
 }
 

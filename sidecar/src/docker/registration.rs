@@ -100,7 +100,7 @@ impl Registrar {
             match (state.phase, state.error) {
                 (Phase::Registered, _) => self.note(id, Standing::Confirmed),
                 (Phase::Refused, Some(error)) => {
-                    self.note(id, Standing::Refused(error.to_string()))
+                    self.note(id, Standing::Refused(error.to_string()));
                 }
                 _ => {}
             }

@@ -81,6 +81,12 @@ impl EdgePort {
         let host = RequestedHost::of(request, connection)?;
         let path = path::normalize(request.uri().path())?;
 
+        if let Some(acme) = &rules.acme
+            && let Some(proof) = acme.key_authorization(&host.name, &path.text)
+        {
+            return Err(Refusal::Challenge(proof));
+        }
+
         let route = rules.routes.find(&host.name, &path.text);
         if is_health_check(&host, &path.text, route.is_some()) {
             return Err(Refusal::HealthCheck);

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use callboard::http::FileVersion;
+use callboard_proto::api::acme::IssuedCertificate;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -27,7 +28,7 @@ const FILE_MAX: u64 = 1 << 20;
 /// A certificate with its chain and its key.
 #[derive(Debug)]
 pub(crate) struct Certificate {
-    /// The file of the certificate.
+    /// The file of the certificate, or the URL of the CA that has issued it by ACME.
     pub(crate) path: PathBuf,
     /// In lower case. There is at least one.
     pub(crate) names: Vec<String>,
@@ -185,6 +186,30 @@ impl Listing {
     }
 }
 
+impl Certificate {
+    /// Reads a certificate that the CA at a URL has issued by ACME, or says why it is unusable.
+    pub(super) fn of_ca(url: &str, issued: &IssuedCertificate) -> Result<Certificate, String> {
+        let read = || {
+            let file = PemFile::parse(format!("{}\n{}", issued.chain, issued.key.0).as_bytes())?;
+            if file.chain.is_empty() {
+                return Err(Fault::NoCertificate);
+            }
+
+            let issuers = Issuers::among(file.chain.iter());
+            let keys = file.keys.iter().cloned().collect();
+            join(
+                Path::new(url),
+                &file.chain,
+                &issuers,
+                &keys,
+                &mut HashSet::new(),
+            )?
+            .ok_or(Fault::NoKey)
+        };
+        read().map_err(|fault| fault.to_string())
+    }
+}
+
 impl Contents {
     fn add_fault(&mut self, path: &Path, reason: &dyn std::fmt::Display) {
         self.faults.push(format!("{}: {reason}", path.display()));
@@ -204,9 +229,12 @@ impl PemFile {
         if path.metadata()?.len() > FILE_MAX {
             return Err(Fault::TooLarge);
         }
-        let bytes = std::fs::read(path)?;
+        PemFile::parse(&std::fs::read(path)?)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<PemFile, Fault> {
         // Editors on Windows begin a file with a byte order mark, and YAML indents it.
-        let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+        let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         // `cat` joins two files in one line if the first lacks its last line break.
         let text = lines.join("\n").replace("----------", "-----\n-----");

@@ -1,9 +1,11 @@
 //! The certificates of the edge: chooses one for each handshake, and follows their files.
 //!
-//! A file that has become unusable leaves its earlier certificate in use.
+//! A file that has become unusable leaves its earlier certificate in use. A file wins over a
+//! certificate from ACME.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -15,6 +17,7 @@ use rustls::server::{ClientHello, ProducesTickets, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 
+use super::acme::Served;
 pub(crate) use super::certificate_files::Certificate;
 use super::certificate_files::{Contents, Listing};
 use super::plan::TlsVersions;
@@ -24,10 +27,11 @@ use crate::error::Error;
 /// The time between two looks at the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The certificates in one directory.
+/// The certificates in one directory, and those from ACME.
 #[derive(Debug)]
 pub(crate) struct Certificates {
-    directory: PathBuf,
+    directory: Option<PathBuf>,
+    pub(crate) acme: Option<Arc<Served>>,
     current: RwLock<Arc<Loaded>>,
     /// Shared by all ports, so that clients resume their sessions after a reload.
     tickets: Arc<dyn ProducesTickets>,
@@ -46,40 +50,39 @@ struct Loaded {
 impl Certificates {
     /// Reads a directory, and follows it for as long as the result is held. With `may_be_empty`,
     /// the first certificate may come later.
-    pub(crate) fn open(directory: &Path, may_be_empty: bool) -> Result<Arc<Certificates>, Error> {
-        let listing = Listing::of(directory).map_err(|source| Error::ReadFile {
-            path: directory.to_owned(),
-            source,
-        })?;
-        let loaded = Loaded::default().after(&listing, listing.read(), now());
-        let awaits_first = may_be_empty && loaded.faults.is_empty();
-        if loaded.all.is_empty() && !awaits_first {
-            let hint = "it needs a certificate and its key, in files named *.pem, *.crt or *.key";
-            return Err(Error::Usage {
-                message: format!("{} has no usable certificate", directory.display()),
-                hint: Some(
-                    loaded
-                        .faults
-                        .first()
-                        .map_or(hint, String::as_str)
-                        .to_owned(),
-                ),
-            });
-        }
-
+    pub(crate) fn open(
+        directory: Option<&Path>,
+        acme: Option<Arc<Served>>,
+        may_be_empty: bool,
+    ) -> Result<Arc<Certificates>, Error> {
         let tickets = Ticketer::new().map_err(|error| Error::usage(format!("TLS: {error}")))?;
         let certificates = Arc::new(Certificates {
-            directory: directory.to_owned(),
+            directory: directory.map(Path::to_owned),
+            acme,
             current: RwLock::default(),
             tickets,
         });
-        certificates.replace(loaded);
-        tokio::spawn(follow(Arc::downgrade(&certificates), listing));
+
+        if let Some(directory) = directory {
+            let (listing, loaded) = read_first(directory, may_be_empty)?;
+            certificates.replace(loaded);
+            tokio::spawn(follow(Arc::downgrade(&certificates), listing));
+        }
         Ok(certificates)
     }
 
-    pub(crate) fn directory(&self) -> &Path {
-        &self.directory
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+
+    /// Returns the hosts for which a CA can issue a certificate, and for which no file has one.
+    pub(crate) fn hosts_for_acme<'a>(
+        &self,
+        hosts: impl Iterator<Item = &'a HostPattern>,
+    ) -> BTreeSet<String> {
+        let loaded = self.current.read();
+        let names = hosts.filter(|host| !loaded.covers(host));
+        names.filter_map(acme_name).map(str::to_owned).collect()
     }
 
     /// Returns the TLS settings of a port. With `speaks_http`, it offers HTTP/2.
@@ -109,6 +112,12 @@ impl Certificates {
     /// Returns the certificates that handshakes get, each with the first name for which it is
     /// chosen. One that a later one has replaced for all its names is left out.
     pub(crate) fn in_use(&self) -> Vec<(String, Arc<Certificate>)> {
+        let mut all = self.files_in_use();
+        all.extend(self.acme.iter().flat_map(|acme| acme.certificates()));
+        all
+    }
+
+    fn files_in_use(&self) -> Vec<(String, Arc<Certificate>)> {
         let loaded = Arc::clone(&self.current.read());
         let now = now();
 
@@ -128,8 +137,11 @@ impl Certificates {
     pub(crate) fn faults(&self) -> Vec<String> {
         let loaded = self.current.read();
         let mut faults = loaded.faults.clone();
-        if loaded.all.is_empty() {
-            let directory = self.directory.display();
+        if let Some(directory) = &self.directory
+            && loaded.all.is_empty()
+            && self.acme.is_none()
+        {
+            let directory = directory.display();
             faults.push(format!("{directory} has no usable certificate"));
         }
         faults
@@ -140,14 +152,10 @@ impl Certificates {
         let loaded = Arc::clone(&self.current.read());
         let mut warnings = BTreeSet::new();
 
-        // An empty directory is a fault already.
-        for host in hosts.filter(|host| !loaded.all.is_empty() && !loaded.covers(host)) {
-            warnings.insert(format!(
-                "{host} has a route, but no certificate in {}",
-                self.directory.display()
-            ));
+        for host in hosts.filter(|host| !loaded.covers(host)) {
+            warnings.extend(self.lack_of_file(host, &loaded));
         }
-        for (name, certificate) in self.in_use() {
+        for (name, certificate) in self.files_in_use() {
             let file = certificate.path.display();
             if certificate.lacks_chain {
                 let issuer = &certificate.issuer;
@@ -164,13 +172,32 @@ impl Certificates {
         warnings.into_iter().collect()
     }
 
+    /// Says why it matters that no file covers a host, if it does.
+    fn lack_of_file(&self, host: &HostPattern, loaded: &Loaded) -> Option<String> {
+        if self.acme.is_some() {
+            return acme_name(host).is_none().then(|| {
+                format!("{host} needs a certificate in --cert-dir; --acme gets only those of exact names")
+            });
+        }
+
+        // An empty directory is a fault already.
+        let directory = self
+            .directory
+            .as_ref()
+            .filter(|_| !loaded.all.is_empty())?
+            .display();
+        Some(format!(
+            "{host} has a route, but no certificate in {directory}"
+        ))
+    }
+
     /// Puts other certificates into use, and logs what has changed.
     fn replace(&self, loaded: Loaded) {
         let earlier_faults = self.current.read().faults.clone();
-        let earlier = self.in_use();
+        let earlier = self.files_in_use();
         *self.current.write() = Arc::new(loaded);
 
-        for (_, certificate) in self.in_use() {
+        for (_, certificate) in self.files_in_use() {
             if !earlier
                 .iter()
                 .any(|(_, it)| it.key.cert == certificate.key.cert)
@@ -196,11 +223,14 @@ impl Certificates {
     /// Looks at the files, and reads them if they differ from those that were `read`. `seen` is the
     /// result of the previous look.
     fn look(&self, read: &mut Option<Listing>, seen: &mut Option<Listing>) {
+        let Some(directory) = &self.directory else {
+            return;
+        };
         let loaded = Arc::clone(&self.current.read());
-        let listing = match Listing::of(&self.directory) {
+        let listing = match Listing::of(directory) {
             Ok(listing) => listing,
             Err(error) => {
-                let faults = vec![format!("{}: {error}", self.directory.display())];
+                let faults = vec![format!("{}: {error}", directory.display())];
                 *read = None;
                 return self.replace(Loaded::new(loaded.all.clone(), faults));
             }
@@ -217,6 +247,40 @@ impl Certificates {
             *seen = Some(listing);
         }
     }
+}
+
+/// Reads a directory at the start, when there are no earlier certificates to keep.
+fn read_first(directory: &Path, may_be_empty: bool) -> Result<(Listing, Loaded), Error> {
+    let listing = Listing::of(directory).map_err(|source| Error::ReadFile {
+        path: directory.to_owned(),
+        source,
+    })?;
+    let loaded = Loaded::default().after(&listing, listing.read(), now());
+
+    let awaits_first = may_be_empty && loaded.faults.is_empty();
+    if loaded.all.is_empty() && !awaits_first {
+        let hint = "it needs a certificate and its key, in files named *.pem, *.crt or *.key";
+        return Err(Error::Usage {
+            message: format!("{} has no usable certificate", directory.display()),
+            hint: Some(
+                loaded
+                    .faults
+                    .first()
+                    .map_or(hint, String::as_str)
+                    .to_owned(),
+            ),
+        });
+    }
+    Ok((listing, loaded))
+}
+
+/// Returns the name for which a CA is asked; none for a wildcard or an IP address.
+fn acme_name(host: &HostPattern) -> Option<&str> {
+    let HostPattern::Exact(name) = host else {
+        return None;
+    };
+    let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    (!is_address).then_some(name)
 }
 
 /// Follows the files until the certificates are dropped.
@@ -316,7 +380,6 @@ impl Loaded {
     ) -> Option<&Arc<Certificate>> {
         let best_for = |name: &str| best(self.candidates(name).filter(|it| accepts(it)), now);
 
-        let name = name.map(|name| name.trim_end_matches('.'));
         name.and_then(best_for)
             .or_else(|| best_for(&self.all.first()?.names[0]))
     }
@@ -336,16 +399,24 @@ fn is_valid(certificate: &Certificate, now: i64) -> bool {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        // ACME has only the hosts without a file.
+        let name = hello.server_name().map(|name| name.trim_end_matches('.'));
+        if let (Some(acme), Some(name)) = (&self.acme, name)
+            && let Some(issued) = acme.certificate(name)
+        {
+            return Some(Arc::clone(&issued.key));
+        }
+
         let loaded = Arc::clone(&self.current.read());
         let schemes = hello.signature_schemes();
         let accepts = |it: &Certificate| it.key.key.choose_scheme(schemes).is_some();
-        let chosen = loaded.choose(hello.server_name(), accepts, now())?;
+        let chosen = loaded.choose(name, accepts, now())?;
         Some(Arc::clone(&chosen.key))
     }
 }
 
 /// The time in seconds since 1970.
-fn now() -> i64 {
+pub(super) fn now() -> i64 {
     let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     elapsed.as_secs().cast_signed()
 }

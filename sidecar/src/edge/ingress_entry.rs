@@ -113,8 +113,12 @@ struct Service {
     passive_health_check: Option<IgnoredAny>,
 }
 
-/// Returns the ports of an entry.
-pub(crate) fn ports(entry: &Value, config: &EdgeConfig) -> Result<Vec<PortPlan>, InvalidEntry> {
+/// Returns the ports of an entry. `has_tls` says whether the edge has a source of certificates.
+pub(crate) fn ports(
+    entry: &Value,
+    config: &EdgeConfig,
+    has_tls: bool,
+) -> Result<Vec<PortPlan>, InvalidEntry> {
     let entry: Entry = from_value(entry.clone(), Unknown::Refuse)
         .map_err(|error| invalid("", "its fields", error))?;
     let general_tls = entry.tls.unwrap_or_default();
@@ -126,8 +130,8 @@ pub(crate) fn ports(entry: &Value, config: &EdgeConfig) -> Result<Vec<PortPlan>,
     for (number, listener) in entry.listeners.into_iter().enumerate() {
         let at = format!("Listeners[{number}].");
         let tls = listener.tls_versions(&general_tls, &at)?;
-        if tls.is_some() && config.cert_dir.is_none() {
-            let reason = "the edge needs --cert-dir, because it takes its certificates from files";
+        if tls.is_some() && !has_tls {
+            let reason = "the edge needs --cert-dir or --acme for its certificates";
             return Err(invalid(&at, "TLS.Enabled", reason));
         }
         if config
@@ -150,7 +154,7 @@ pub(crate) fn ports(entry: &Value, config: &EdgeConfig) -> Result<Vec<PortPlan>,
 impl Tls {
     fn check(&self, at: &str) -> Result<(), InvalidEntry> {
         if self.sds.is_some() {
-            let reason = "not supported; the edge takes its certificates from --cert-dir";
+            let reason = "not supported; the edge takes its certificates from --cert-dir or --acme";
             return Err(invalid(at, "SDS", reason));
         }
         if !self.cipher_suites.is_empty() {
@@ -404,7 +408,7 @@ mod tests {
 
     fn plan(entry: &Value) -> Result<Vec<PortPlan>, InvalidEntry> {
         let config = Config::from_toml("edge = { cert_dir = '/c' }").unwrap();
-        ports(entry, &config.edge.unwrap())
+        ports(entry, &config.edge.unwrap(), true)
     }
 
     #[test]

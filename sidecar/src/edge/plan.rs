@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use callboard::route::HeaderChanges;
+use callboard_proto::api::traffic::EdgeRoute;
 
 use crate::config::{EdgeConfig, HostPattern, RedirectTarget, RouteMatch, UpstreamConfig};
 
@@ -84,6 +85,29 @@ impl PortPlan {
         }
     }
 
+    /// Returns its routes as a traffic summary has them. It has bound the number `port`.
+    pub(crate) fn reported_routes(&self, port: u16) -> Vec<EdgeRoute> {
+        let row = |from: String, to: String, is_redirect: bool| {
+            let mut row = EdgeRoute::default();
+            row.from = from;
+            row.to = to;
+            row.is_redirect = is_redirect;
+            row
+        };
+        if let Traffic::Tcp(upstream) = &self.traffic {
+            return vec![row(format!(":{port}"), upstream.service.clone(), false)];
+        }
+
+        let rows = self.routes().iter().map(|route| {
+            let from = format!("{}{}", route.host, route.path);
+            match &route.to {
+                Destination::Service(upstream) => row(from, upstream.service.clone(), false),
+                Destination::Redirect(target) => row(from, target.to_string(), true),
+            }
+        });
+        rows.collect()
+    }
+
     /// Returns whether both are the same socket, whatever they carry.
     pub(crate) fn has_socket_of(&self, other: &PortPlan) -> bool {
         self.listen == other.listen && (self.listen.port() != 0 || self.name == other.name)
@@ -91,7 +115,7 @@ impl PortPlan {
 }
 
 /// Returns the ports of the settings. The ports of an `ingress-gateway` entry come in addition.
-pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
+pub(crate) fn of_settings(config: &EdgeConfig, has_tls: bool) -> Vec<PortPlan> {
     let mut ports = Vec::new();
     let mut routes = Vec::new();
     // All HTTP routes share one port, and each TCP route has its own.
@@ -115,7 +139,6 @@ pub(crate) fn of_settings(config: &EdgeConfig) -> Vec<PortPlan> {
     }
 
     if let Some(listen) = config.listen {
-        let has_tls = config.cert_dir.is_some();
         ports.push(PortPlan {
             name: if has_tls { "https" } else { "http" }.to_owned(),
             listen,

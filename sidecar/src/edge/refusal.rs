@@ -32,6 +32,8 @@ pub(crate) enum Refusal {
     HealthCheck,
     #[error("the route redirects")]
     Redirect(HeaderValue),
+    #[error("the request is a challenge of the CA")]
+    Challenge(String),
 }
 
 impl Refusal {
@@ -43,6 +45,7 @@ impl Refusal {
     ) -> Response<ResponseBody> {
         let failure = match self {
             Refusal::Redirect(location) => return redirect(location),
+            Refusal::Challenge(proof) => return Response::new(ResponseBody::text(proof.into())),
             Refusal::HealthCheck => return readiness(client),
             Refusal::Target(_) | Refusal::Path(_) | Refusal::Connect => Failure::BadRequest,
             Refusal::NoRoute(_) => Failure::NoRoute,

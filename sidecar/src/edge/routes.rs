@@ -16,6 +16,13 @@ pub(super) fn is_acme_challenge(path: &str) -> bool {
     path::after(ACME_PATH, path).is_some()
 }
 
+/// Returns the token in the path of a challenge. It has only the letters of base64url.
+pub(super) fn challenge_token(path: &str) -> Option<&str> {
+    let token = path::after(ACME_PATH, path)?.strip_prefix('/')?;
+    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    (!token.is_empty() && token.bytes().all(is_base64url)).then_some(token)
+}
+
 /// Routes of type `T`.
 pub(super) struct RouteTable<T> {
     /// Each list has the longest path first.

@@ -14,6 +14,7 @@ use ipnet::IpNet;
 use parking_lot::RwLock;
 use rustls::ServerConfig;
 
+use super::acme::Served;
 use super::certificates::Certificates;
 use super::plan::{Destination, PortPlan, RoutePlan, Traffic};
 use super::refusal_log::RefusalLog;
@@ -33,6 +34,8 @@ pub(crate) struct EdgePort {
 /// The rules of a port, shared by all workers.
 pub(crate) struct PortRules {
     pub(super) tls: Option<Arc<ServerConfig>>,
+    /// For the challenges of the CA.
+    pub(super) acme: Option<Arc<Served>>,
     /// The service of a TCP port, which has no HTTP routes.
     pub(super) tcp: Option<PerWorker>,
     pub(super) routes: RouteTable<Arc<Route>>,
@@ -82,6 +85,7 @@ impl Parts<'_> {
     /// Builds the rules of one port, which has bound the number `port`.
     pub(crate) fn rules(&self, plan: &PortPlan, port: u16) -> PortRules {
         let mut rules = PortRules::closed(self.config);
+        rules.acme = self.certificates.and_then(|it| it.acme.clone());
         let speaks_http = !matches!(plan.traffic, Traffic::Tcp(_));
         if let (Some(versions), Some(certificates)) = (plan.tls, self.certificates) {
             rules.tls = Some(certificates.server_config(versions, speaks_http));
@@ -138,6 +142,7 @@ impl PortRules {
     pub(crate) fn closed(config: &EdgeConfig) -> PortRules {
         PortRules {
             tls: None,
+            acme: None,
             tcp: None,
             routes: RouteTable::new([]),
             refusals: RefusalLog::default(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_proto::api::traffic::{EdgeCertificate, EdgeState};
+use callboard_proto::api::traffic::{EdgeCertificate, EdgeState, FailedOrder};
 
 use super::certificates::Certificate;
 
@@ -16,6 +16,8 @@ pub(crate) struct EdgeStatus {
     pub(crate) faults: Vec<String>,
     /// What harms clients, and would be the same in a new process.
     pub(crate) warnings: Vec<String>,
+    /// The certificates that the CA has not issued.
+    pub(crate) failed_orders: Vec<FailedOrder>,
 }
 
 impl EdgeStatus {
@@ -23,6 +25,7 @@ impl EdgeStatus {
     pub(crate) fn to_report(&self) -> EdgeState {
         let mut state = EdgeState::default();
         state.faults = [&self.faults[..], &self.warnings].concat();
+        state.failed_orders.clone_from(&self.failed_orders);
         for (name, certificate) in &self.certificates {
             let mut row = EdgeCertificate::default();
             row.name.clone_from(name);

@@ -19,6 +19,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use super::edge_ports::{self, EdgePorts, Prepared};
 use crate::clients::capacity::Capacity;
 use crate::config::{Config, EdgeConfig, ExtendedConfig, ListenAddress};
+use crate::edge::acme::{Acme, Served};
 use crate::edge::certificates::Certificates;
 use crate::edge::status::EdgeStatus;
 use crate::edge::{ingress_entry, plan};
@@ -45,6 +46,8 @@ pub(super) struct Edge {
     pub(super) ports: EdgePorts,
     capacity: Arc<Capacity>,
     certificates: Option<Arc<Certificates>>,
+    /// None without `--acme`.
+    acme: Option<Acme>,
     /// None without a registry.
     client: Option<Client>,
     /// None if the settings have the routes.
@@ -68,29 +71,55 @@ pub(super) struct Reload {
     certificates: Option<Arc<Certificates>>,
 }
 
-/// Reads the certificates, if the edge has any.
-pub(super) fn open_certificates(config: &EdgeConfig) -> Result<Option<Arc<Certificates>>, Error> {
-    // An ACME client gets the first certificate through the plain port.
-    let may_be_empty = config.listen_http.is_some();
+/// Reads the certificates, if the edge has files or uses ACME.
+pub(super) fn open_certificates(
+    config: &EdgeConfig,
+    acme: Option<Arc<Served>>,
+) -> Result<Option<Arc<Certificates>>, Error> {
     let directory = config.cert_dir.as_deref();
-    directory
-        .map(|directory| Certificates::open(directory, may_be_empty))
-        .transpose()
+    if directory.is_none() && acme.is_none() {
+        return Ok(None);
+    }
+
+    // An ACME client gets the first certificate through the plain port.
+    let may_be_empty = config.listen_http.is_some() || acme.is_some();
+    Certificates::open(directory, acme, may_be_empty).map(Some)
+}
+
+/// Starts ACME, if the edge uses it.
+async fn start_acme(
+    config: &ExtendedConfig,
+    client: Option<&Client>,
+    certificates: Option<&Arc<Certificates>>,
+) -> Result<Option<Acme>, Error> {
+    let served = certificates.and_then(|it| it.acme.clone());
+    let (Some(settings), Some(served)) = (config.acme(), served) else {
+        return Ok(None);
+    };
+    let (Some(client), Some(name)) = (client, config.name()) else {
+        return Err(Error::usage(
+            "--acme needs a name and a control node, which stores the certificates",
+        ));
+    };
+
+    let acme = Acme::start(settings, client, name, served, config.timeouts.discover).await?;
+    Ok(Some(acme))
 }
 
 impl BoundEdge {
     /// Binds the ports of the settings. Call it after all other ports have taken their sockets.
     pub(super) fn bind(
         config: &EdgeConfig,
+        has_acme: bool,
         workers: usize,
         inherited: &mut Inherited,
     ) -> Result<BoundEdge, Error> {
         let mut edge = BoundEdge {
-            certificates: open_certificates(config)?,
+            certificates: open_certificates(config, has_acme.then(Arc::default))?,
             sockets: Inherited::default(),
             addresses: BTreeMap::new(),
         };
-        for plan in plan::of_settings(config) {
+        for plan in plan::of_settings(config, edge.certificates.is_some()) {
             let (address, bound) = edge_ports::bind_port(&plan, workers, inherited)?;
             for socket in bound {
                 edge.sockets.add(edge_ports::socket_name(&plan), socket);
@@ -125,6 +154,7 @@ impl Edge {
         } else {
             None
         };
+        let acme = start_acme(config, client.as_ref(), bound.certificates.as_ref()).await?;
 
         let compresses = config.written.edge.as_ref().is_some_and(|it| it.compress);
         let mut ticks = tokio::time::interval(TICK);
@@ -138,13 +168,15 @@ impl Edge {
             ),
             capacity: Arc::clone(capacity),
             certificates: bound.certificates,
+            acme,
             client,
             entry,
             status: watch::Sender::default(),
             ticks,
         };
 
-        let prepared = edge.prepare_ports(config, settings, None)?;
+        let has_tls = edge.certificates.is_some();
+        let prepared = edge.prepare_ports(config, settings, has_tls, None)?;
         edge.ports
             .commit(prepared, settings, edge.certificates.as_ref());
         edge.follow_entry(config, settings);
@@ -165,6 +197,7 @@ impl Edge {
             tokio::select! {
                 _ = edge.ticks.tick() => edge.ports.clients.sweep(),
                 () = FollowedEntry::changed(&mut edge.entry) => {}
+                () = Acme::changed(&mut edge.acme) => {}
             }
             edge.follow_entry(config, settings);
             edge.publish();
@@ -191,16 +224,19 @@ impl Edge {
 
     /// Does all that can fail in a reload.
     pub(super) fn prepare(&mut self, config: &Config, new: &EdgeConfig) -> Result<Reload, Error> {
-        let directory = self.certificates.as_ref().map(|it| it.directory());
+        let directory = self.certificates.as_ref().and_then(|it| it.directory());
         let certificates = if directory == new.cert_dir.as_deref() {
             self.certificates.clone()
         } else {
-            open_certificates(new)?
+            open_certificates(
+                new,
+                self.certificates.as_ref().and_then(|it| it.acme.clone()),
+            )?
         };
 
         let entry = self.entry.as_ref().and_then(|it| it.in_effect.clone());
         Ok(Reload {
-            ports: self.prepare_ports(config, new, entry.as_ref())?,
+            ports: self.prepare_ports(config, new, certificates.is_some(), entry.as_ref())?,
             certificates,
         })
     }
@@ -215,11 +251,12 @@ impl Edge {
         &mut self,
         config: &Config,
         settings: &EdgeConfig,
+        has_tls: bool,
         entry: Option<&Entry>,
     ) -> Result<Prepared, Error> {
-        let mut plans = plan::of_settings(settings);
+        let mut plans = plan::of_settings(settings, has_tls);
         if let Some(entry) = entry {
-            let listeners = ingress_entry::ports(entry, settings);
+            let listeners = ingress_entry::ports(entry, settings, has_tls);
             plans.extend(listeners.map_err(|error| Error::usage(error.to_string()))?);
         }
         plan::add_redirects(&mut plans, settings);
@@ -236,7 +273,8 @@ impl Edge {
         if present.value == entry.in_effect {
             entry.fault = None;
         } else {
-            match self.prepare_ports(config, settings, present.value.as_ref()) {
+            let has_tls = self.certificates.is_some();
+            match self.prepare_ports(config, settings, has_tls, present.value.as_ref()) {
                 Ok(prepared) => {
                     self.ports
                         .commit(prepared, settings, self.certificates.as_ref());
@@ -249,8 +287,9 @@ impl Edge {
         self.entry = Some(entry);
     }
 
-    /// Tells the admin port and the registry the present state.
-    fn publish(&self) {
+    /// Takes the newest certificates from ACME, and tells the admin port and the registry the
+    /// present state.
+    fn publish(&mut self) {
         let mut status = EdgeStatus::default();
         if let Some(entry) = &self.entry {
             status.unready = entry.unready();
@@ -259,9 +298,15 @@ impl Edge {
                 .extend(entry.fault.clone().or_else(|| entry.unready()));
         }
         if let Some(certificates) = &self.certificates {
+            if let Some(acme) = &mut self.acme {
+                let hosts = certificates.hosts_for_acme(self.ports.https_hosts());
+                acme.refresh(hosts, &mut status);
+            }
             status.certificates = certificates.in_use();
             status.faults.extend(certificates.faults());
-            status.warnings = certificates.warnings(self.ports.https_hosts());
+            status
+                .warnings
+                .extend(certificates.warnings(self.ports.https_hosts()));
         }
         for warning in &status.warnings {
             if !self.status.borrow().warnings.contains(warning) {
@@ -281,6 +326,7 @@ impl Edge {
         if let Some(client) = &self.client {
             let mut report = status.to_report();
             report.refused = self.ports.refusals();
+            report.routes = self.ports.routes();
             client.report_edge(report);
         }
         self.status.send_replace(status);

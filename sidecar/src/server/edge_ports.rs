@@ -5,10 +5,11 @@
 //!
 //! A port of `upstream_ports` has one service. Here a port has many, and ports share them.
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
-use callboard_proto::api::traffic::EdgeRefusals;
+use callboard_proto::api::traffic::{EdgeRefusals, EdgeRoute};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
@@ -268,6 +269,15 @@ impl EdgePorts {
         with_tls
             .flat_map(|port| port.plan.routes())
             .map(|route| &route.host)
+    }
+
+    /// The routes of all ports, each once.
+    pub(super) fn routes(&self) -> Vec<EdgeRoute> {
+        let routes = self
+            .open
+            .iter()
+            .flat_map(|port| port.plan.reported_routes(port.number));
+        Vec::from_iter(BTreeSet::from_iter(routes))
     }
 
     /// What the ports have lately refused; none if nothing.

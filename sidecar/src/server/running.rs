@@ -163,7 +163,9 @@ impl Running {
             ..new.timeouts
         };
         let mut merged = self.config.clone();
-        if self.config.can_reload_edge(&new) {
+        // The ports depend on whether there is ACME, which only a restart changes.
+        let keeps_acme = self.config.acme().is_some() == new.acme().is_some();
+        if self.config.can_reload_edge(&new) && keeps_acme {
             merged.edge = new.base.edge;
         }
         merged.upstreams = new.base.upstreams;

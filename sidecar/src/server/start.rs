@@ -71,7 +71,11 @@ impl Server {
     /// # Errors
     /// When the start would fail for them.
     pub fn check_files(config: &Config) -> Result<(), Error> {
-        config.edge.as_ref().map(open_certificates).transpose()?;
+        config
+            .edge
+            .as_ref()
+            .map(|edge| open_certificates(edge, None))
+            .transpose()?;
         Ok(())
     }
 
@@ -149,8 +153,9 @@ impl Server {
         // The admin port is served by the main thread alone, so it needs one socket.
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
 
+        let has_acme = config.acme().is_some();
         let edge = config.edge.as_ref();
-        let edge = edge.map(|edge| BoundEdge::bind(edge, config.threads, &mut inherited));
+        let edge = edge.map(|edge| BoundEdge::bind(edge, has_acme, config.threads, &mut inherited));
         let edge = edge.transpose()?;
 
         // Keep the link to the old process, and close inherited sockets that no port has taken.
@@ -270,7 +275,7 @@ impl Server {
         // The directory holds the upstreams, and the clients of the control nodes.
         let directory = Arc::new(new_directory(&self.config, self.source.clone()));
         let life = LifeReport::begin(&self.config, &lifecycle, &directory)?;
-        let started = self.start(Arc::clone(&directory), &mut lifecycle).await;
+        let started = Box::pin(self.start(Arc::clone(&directory), &mut lifecycle)).await;
         if !matches!(started, Ok(Some(_))) {
             life.end();
             // Otherwise every failed start would leave the token of its login behind.

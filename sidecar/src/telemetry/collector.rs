@@ -1,24 +1,23 @@
 //! Delivers a batch of spans to a collector, and retries as OTLP over HTTP specifies. Called by
 //! `spans`.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::backoff::Backoff;
-use callboard::http::{Bounds, Dialer, Pool, PoolSettings, ReplayBody, Tls, TlsOptions};
-use http::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
-use http::{HeaderMap, Request, Response, StatusCode, Uri};
-use http_body_util::{BodyExt, Full, Limited};
+use callboard::http::TlsOptions;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response, StatusCode, Uri};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+
+use crate::web_client::{WebClient, retry_after};
 
 /// How long the collector may take for one attempt.
 pub(super) const SEND_MAX: Duration = Duration::from_secs(5);
 /// How long a batch is retried.
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// The maximum size of a response that is read.
-const RESPONSE_MAX: usize = 64 * 1024;
 /// How long the body of a response may take.
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff {
@@ -29,27 +28,15 @@ const BACKOFF: Backoff = Backoff {
 /// The address of a collector, and the way to connect to it.
 pub(super) struct Collector {
     pub(super) uri: Uri,
-    port: u16,
-    pool: Pool<(), Full<Bytes>>,
+    client: WebClient,
 }
 
 impl Collector {
     /// With `https`, the CAs of the system are trusted.
     pub(super) fn new(uri: Uri) -> Result<Collector, callboard::Error> {
-        let (dialer, port) = match uri.scheme_str() {
-            Some("https") => (Dialer::Tls(Tls::new(&TlsOptions::default())?), 443),
-            _ => (Dialer::Tcp, 80),
-        };
-        let pool = Pool::new(PoolSettings {
-            dialer,
-            connect_timeout: SEND_MAX,
-            ..PoolSettings::default()
-        });
-        Ok(Collector {
-            port: uri.port_u16().unwrap_or(port),
-            uri,
-            pool,
-        })
+        let tls = (uri.scheme_str() == Some("https")).then(TlsOptions::default);
+        let client = WebClient::new(tls.as_ref(), SEND_MAX)?;
+        Ok(Collector { uri, client })
     }
 }
 
@@ -151,32 +138,15 @@ async fn attempt(collector: &Collector, batch: Bytes, span_count: u64) -> Attemp
 
 /// Posts a batch to the collector, and returns its response.
 async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<Bytes>> {
-    let Collector { uri, port, pool } = collector;
-    let host = uri.host().unwrap_or_default();
-    let mut connection = pool
-        .lease_fresh((), &format!("{host}:{port}"), None, Bounds::NONE)
-        .await?;
-
+    let Collector { uri, client } = collector;
+    let mut url = uri.clone().into_parts();
     let path = format!("{}/v1/traces", uri.path().trim_end_matches('/'));
-    let authority = uri
-        .port()
-        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-    let request = Request::post(path)
-        .header(HOST, authority)
-        .header(CONTENT_TYPE, "application/json");
-    let request = request.body(ReplayBody::new(Full::new(batch)))?;
-    let (head, body) = connection
-        .send(request)
-        .await
-        .map_err(|error| error.cause)?
-        .into_parts();
+    url.path_and_query = Some(path.parse()?);
+    let request = Request::post(Uri::from_parts(url)?).header(CONTENT_TYPE, "application/json");
+    let response = client.send(request.body(batch)?, BODY_TIMEOUT).await?;
 
     // The status counts even if the body cannot be read: an accepted batch must not be sent twice.
-    let body = match timeout(BODY_TIMEOUT, Limited::new(body, RESPONSE_MAX).collect()).await {
-        Ok(Ok(body)) => body.to_bytes(),
-        Ok(Err(_)) | Err(_) => Bytes::new(),
-    };
-    Ok(Response::from_parts(head, body))
+    Ok(response.map(Result::unwrap_or_default))
 }
 
 /// Returns the spans that a partial success rejects, if any. They are never retried.
@@ -199,14 +169,4 @@ fn rejected_spans(body: &[u8], sent: u64) -> Option<Lost> {
         .unwrap_or("rejected")
         .to_owned();
     Some(Lost { spans, reason })
-}
-
-/// Reads seconds or a date (RFC 9110 section 10.2.3).
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = httpdate::parse_http_date(text).ok()?;
-    date.duration_since(SystemTime::now()).ok()
 }

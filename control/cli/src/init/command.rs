@@ -138,6 +138,10 @@ pub(crate) struct Init {
     #[arg(long, value_name = "DIR", value_parser = absolute, requires = "edge",
         conflicts_with = "remove", help_heading = EDGE)]
     cert_dir: Option<String>,
+    /// Get its certificates from Let's Encrypt with this email address, and accept its terms
+    #[arg(long, value_name = "EMAIL", value_parser = Edge::parse_email, requires = "edge",
+        conflicts_with = "remove", help_heading = EDGE)]
+    acme: Option<String>,
     #[command(flatten)]
     names: Names,
     #[command(flatten)]
@@ -403,6 +407,7 @@ async fn change(mut init: Init, folder: &Path) -> CommandResult {
                 name,
                 routes: init.route,
                 cert_dir: init.cert_dir,
+                acme: init.acme,
                 further: init.command,
             };
             unit_service::add(&edge, &cluster, &hosts, init.allow).await

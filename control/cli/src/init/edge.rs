@@ -1,5 +1,7 @@
 //! `init -host -edge`: the systemd unit that starts `callboard-sidecar edge`.
 
+use callboard_proto::api::acme::is_email_address;
+
 use super::directory::Node;
 use super::unit_service::{UnitService, Upstream, check_texts, command_line};
 use super::units::unit_name;
@@ -10,7 +12,7 @@ use crate::error::Failure;
 pub(super) const DEFAULT_NAME: &str = "edge";
 
 /// The sidecar's flags for which `init` has its own, because more depends on them than the unit.
-const OWN_FLAGS: [&str; 3] = ["route", "cert-dir", "service"];
+const OWN_FLAGS: [&str; 4] = ["route", "cert-dir", "acme", "service"];
 
 /// A value of the sidecar's `--route`.
 #[derive(Debug, Clone)]
@@ -26,6 +28,8 @@ pub(super) struct Edge {
     /// Without any, it follows the `ingress-gateway` entry of its name.
     pub(super) routes: Vec<Route>,
     pub(super) cert_dir: Option<String>,
+    /// The email address for the CA, if it gets certificates by ACME.
+    pub(super) acme: Option<String>,
     /// Further flags of the sidecar.
     pub(super) further: Vec<String>,
 }
@@ -47,7 +51,8 @@ impl UnitService for Edge {
         let has_http_route = ports.len() < self.routes.len();
         if has_http_route && self.further.is_empty() {
             ports.push(80);
-            ports.extend(self.cert_dir.is_some().then_some(443));
+            let has_tls = self.cert_dir.is_some() || self.acme.is_some();
+            ports.extend(has_tls.then_some(443));
         }
         ports
     }
@@ -89,10 +94,20 @@ impl UnitService for Edge {
 }
 
 impl Edge {
+    /// Refuses what the sidecar would refuse, so that the unit starts.
+    pub(super) fn parse_email(text: &str) -> Result<String, &'static str> {
+        if is_email_address(text) {
+            Ok(text.to_owned())
+        } else {
+            Err("expected an email address such as ops@example.com")
+        }
+    }
+
     /// The sidecar's flags that depend on the user's.
     fn flags(&self) -> Vec<String> {
         let mut flags = vec![format!("--service={}", self.name)];
         flags.extend(self.cert_dir.iter().map(|it| format!("--cert-dir={it}")));
+        flags.extend(self.acme.iter().map(|it| format!("--acme={it}")));
         for Route { from, to } in &self.routes {
             flags.push(format!("--route={from}={to}"));
         }

@@ -85,6 +85,7 @@ const PACKAGES: &[Package] = &[
     ("jq", "jq"),
     ("openssl", "openssl"),
     ("haproxy", "haproxy"),
+    ("pebble", "pebble"),
     ("dnsmasq", "dnsmasq-base"),
     ("chromium", "chromium"),
     ("systemd-analyze", "systemd"),

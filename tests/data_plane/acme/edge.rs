@@ -1,0 +1,103 @@
+//! An edge that gets its certificates from Pebble, and curl as its visitor.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+
+use callboard_tests::http::Http;
+use callboard_tests::port::free_port;
+use callboard_tests::process::Process;
+use callboard_tests::{binaries, wait};
+
+use super::LIMIT;
+use super::pebble::Pebble;
+
+pub(super) struct Edge {
+    pub(super) process: Process,
+    pub(super) https: u16,
+    pub(super) http: u16,
+}
+
+/// The command of an edge, without its routes and ports.
+pub(super) fn command(control: SocketAddr, pebble: &Pebble) -> Command {
+    let mut command = Command::new(binaries::sidecar());
+    command
+        .args(["edge", "--control", &control.to_string(), "--settle", "0s"])
+        .args([
+            "--acme",
+            "ops@example.test",
+            "--acme-directory",
+            &pebble.directory(),
+        ])
+        .arg("--acme-ca-file")
+        .arg(pebble.api_certificate());
+    command
+}
+
+impl Edge {
+    /// Starts an edge with a route from `shop.test` to `web`.
+    pub(super) fn start(control: SocketAddr, pebble: &Pebble, flags: &[&str]) -> Edge {
+        let [https, http] = [free_port(), free_port()];
+        let mut command = command(control, pebble);
+        command
+            .args([
+                "--listen",
+                &https.to_string(),
+                "--listen-http",
+                &http.to_string(),
+            ])
+            .args(["--route", "shop.test=web"])
+            .args(flags);
+        Edge {
+            process: Process::start(&mut command),
+            https,
+            http,
+        }
+    }
+
+    pub(super) fn visit(&self, host: &str, root: &Path) -> Result<String, String> {
+        visit(self.https, host, root)
+    }
+
+    pub(super) fn until_served(&self, host: &str, pebble: &Pebble) -> String {
+        let serial = wait::within(LIMIT, || self.visit(host, &pebble.root()).ok());
+        serial.unwrap_or_else(|| panic!("no HTTPS for {host}: {}", self.process.stderr()))
+    }
+
+    pub(super) fn until_it_answers_challenges(&self) {
+        let port = Http::new(SocketAddr::from((Ipv4Addr::LOCALHOST, self.http)));
+        let request = b"GET /.well-known/acme-challenge/x HTTP/1.1\r\nhost: shop.test\r\n\r\n";
+        wait::until_true("a response to a challenge", LIMIT, || {
+            port.raw(request, LIMIT)
+                .is_ok_and(|reply| reply.text().starts_with("x."))
+        });
+    }
+}
+
+/// Makes a request on a new connection, and returns the serial number of the certificate. An
+/// error has the words of curl.
+pub(super) fn visit(port: u16, host: &str, root: &Path) -> Result<String, String> {
+    let address = format!("{host}:{port}");
+    let output = Command::new("curl")
+        .args([
+            "-sSf",
+            "--max-time",
+            "30",
+            "--noproxy",
+            "*",
+            "--write-out",
+            "%{certs}",
+        ])
+        .args(["--resolve", &format!("{address}:127.0.0.1"), "--cacert"])
+        .arg(root)
+        .arg(format!("https://{address}/"))
+        .output()
+        .unwrap();
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    let serial = text.lines().find(|line| line.starts_with("Serial Number"));
+    Ok(serial.expect("curl shows the certificate").to_owned())
+}
