@@ -58,6 +58,11 @@ await drive(async (page) => {
   await status(/^brief.test In 4 days/, "passing").waitFor();
   await page.getByRole("region", { name: "Needs attention" }).getByText(/^certificate for old.test of public on h1: expired/).waitFor();
   await page.getByText("Requests refused in the last minute: 12 without a route, 2 malformed.").waitFor();
+  await row(/^shop.test\/api api All hosts$/).getByRole("link", { name: "api" }).waitFor();
+  await row(`www.shop.test Redirect to shop.test/${MARKUP} h1`).waitFor();
+  await page.getByText("And 3 more routes.").waitFor();
+  await page.getByText("The order for new.test has failed: the CA finds no address for the name").waitFor();
+  await page.getByRole("region", { name: "Certificates" }).getByText(`no record for ${MARKUP}`).waitFor();
   assert.equal(await page.locator("main img").count(), 0);
   await accessible(page);
   await fits(page, "edge-trouble");

@@ -31,6 +31,8 @@ await drive(async (page) => {
 
   await page.getByRole("link", { name: "edge", exact: true }).click();
   await row(/^checkout 100 %/, page.getByRole("table", { name: "Calls of edge" })).waitFor();
+  await row(/^shop.test checkout/, region("Routes")).waitFor();
+  await row(/^shop.test\/old Redirect to \S*\/new/, region("Routes")).waitFor();
   await row(/^shop.test In (89|90) days/, region("Certificates")).waitFor();
   await row(/ Running$/, region("Processes")).waitFor();
   assert.equal(await page.getByText(/No instances|0 instances/).count(), 0);

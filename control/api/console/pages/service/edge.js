@@ -20,14 +20,14 @@ const CERTIFICATES_MAX = 8;
 /** Each process repeats a problem, and more than these would push the rest off the screen. */
 const PROBLEMS_MAX = 5;
 
-/** Why the CA gave no certificate. @type {Record<string, string>} */
+/** Why the CA gave no certificate, in the words of `callboard status`. @type {Record<string, string>} */
 const CAUSES = {
-  dns: "the CA cannot resolve the name",
-  connection: "the CA cannot connect to the edge",
+  dns: "the CA finds no address for the name",
+  connection: "the CA cannot connect to port 80",
   wrong_response: "the name leads to another server",
   rate_limited: "a rate limit of the CA is reached",
-  ca_away: "the CA does not respond",
-  refused: "the CA refuses the order",
+  ca_away: "the CA is not available",
+  refused: "the CA refuses",
 };
 
 /** The line below the name. @param {{ name: string, traffic: Traffic }} props */
