@@ -61,8 +61,7 @@ await drive(async (page) => {
   await row(/^shop.test\/api api All hosts$/).getByRole("link", { name: "api" }).waitFor();
   await row(`www.shop.test Redirect to shop.test/${MARKUP} h1`).waitFor();
   await page.getByText("And 3 more routes.").waitFor();
-  await page.getByText("The order for new.test has failed: the CA finds no address for the name").waitFor();
-  await page.getByRole("region", { name: "Certificates" }).getByText(`no record for ${MARKUP}`).waitFor();
+  await page.getByText(`the order has failed: the CA finds no address for the name (no record for ${MARKUP})`).waitFor();
   assert.equal(await page.locator("main img").count(), 0);
   await accessible(page);
   await fits(page, "edge-trouble");

@@ -9,10 +9,9 @@ import { Icon } from "./icon.js";
 /** @typedef {{ Service: string, Host: string, Edge: boolean, MissingSeconds: number | null }} Process */
 /** @typedef {{ From: string, To: string, IsRedirect?: boolean }} Route */
 /** @typedef {{ Name: string, NotBefore: number, NotAfter: number }} Certificate */
-/** @typedef {{ Name: string, Cause: string, Detail: string, RetryAt: number }} FailedOrder */
 /**
  * @typedef {{
- *   Host: string, Certificates: Certificate[], Routes?: Route[], RoutesOmitted?: number, FailedOrders?: FailedOrder[],
+ *   Host: string, Certificates: Certificate[], Routes?: Route[], RoutesOmitted?: number,
  *   Refused?: { NoRoute: number, OverLimit: number, Malformed: number }
  * }} State
  */

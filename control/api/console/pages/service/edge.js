@@ -17,19 +17,6 @@ import { Calls, figure, Success, total } from "../../parts/traffic.js";
 /** The maximum number of certificates that a process reports. */
 const CERTIFICATES_MAX = 8;
 
-/** Each process repeats a problem, and more than these would push the rest off the screen. */
-const PROBLEMS_MAX = 5;
-
-/** Why the CA gave no certificate, in the words of `callboard status`. @type {Record<string, string>} */
-const CAUSES = {
-  dns: "the CA finds no address for the name",
-  connection: "the CA cannot connect to port 80",
-  wrong_response: "the name leads to another server",
-  rate_limited: "a rate limit of the CA is reached",
-  ca_away: "the CA is not available",
-  refused: "the CA refuses",
-};
-
 /** The line below the name. @param {{ name: string, traffic: Traffic }} props */
 export function EdgeFacts({ name, traffic }) {
   const { processes, missing, calls } = edgeOf(traffic, name);
@@ -51,15 +38,11 @@ export function Edge({ name, data }) {
 
 /** @param {{ problems: import("../overview.js").Urgent[] }} props */
 function Problems({ problems }) {
-  const more = problems.length - PROBLEMS_MAX;
   return html`<section class="card call-problem" aria-label="Needs attention">
-    ${problems
-      .slice(0, PROBLEMS_MAX)
-      .map(
-        ({ Severity, Subject, Text, Remedy }) =>
-          html`<${StatusBadge} status=${Severity}>${Subject}: ${Text}<//><p class="soft remedy">Next step: ${Remedy}</p>`,
-      )}
-    ${more > 0 && html`<a href=${link`overview`}>${count(more, "more problem")}</a>`}
+    ${problems.map(
+      ({ Severity, Subject, Text, Remedy }) =>
+        html`<${StatusBadge} status=${Severity}>${Subject}: ${Text}<//><p class="soft remedy">Next step: ${Remedy}</p>`,
+    )}
   </section>`;
 }
 
@@ -126,13 +109,6 @@ function Certificates({ states }) {
 
   return html`<${Listing} title="Certificates" heads=${["Name", "Expires", "On"]} rows=${rows}>
     ${mayHaveMore && html`<p class="note">A process reports only the ${CERTIFICATES_MAX} that expire first.</p>`}
-    ${merged(states, ({ FailedOrders }) => FailedOrders).map(
-      ({ row: { Name, Cause, Detail, RetryAt } }) => html`<div class="failed-order">
-        <${StatusBadge} status="warning">The order for ${Name} has failed: ${CAUSES[Cause] ?? Cause}<//>
-        <p class="soft">${Detail}</p>
-        <p class="soft">Next attempt: ${RetryAt * 1000 > Date.now() ? time(RetryAt * 1000) : "now"}</p>
-      </div>`,
-    )}
   <//>`;
 }
 
