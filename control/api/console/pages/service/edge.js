@@ -1,5 +1,5 @@
 // @ts-check
-// An edge: its problems, its calls, its routes, its certificates and its processes.
+// The page of an edge.
 
 import { byName, count, duration, time } from "../../lib/format.js";
 import { link } from "../../lib/router.js";
@@ -64,7 +64,7 @@ function Reported({ name, traffic }) {
       ${
         calls.length
           ? html`<${Calls} label="Calls of ${name}" edges=${calls} incomplete=${traffic.Incomplete} without="caller" />`
-          : html`<p class="card soft">It has passed no request to a service in the last five minutes.</p>`
+          : html`<p class="card soft">No calls in the last five minutes.</p>`
       }
       <${Refusals} states=${states} />
     </section>
