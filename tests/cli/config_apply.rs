@@ -241,7 +241,7 @@ fn a_rule_that_leads_to_no_instance_is_said_in_words() {
             "this sends 10 % of the calls for web to the subset new of web, which has no usable instance",
         ),
         (
-            vec![subsets.clone(), split(0)],
+            vec![subsets, split(0)],
             "the subset new of web has no usable instance",
         ),
         (

@@ -16,7 +16,7 @@ use crate::query::{Answer, Query};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route::schema::*;
-use crate::route::{Host, Mark, Right, Route, delete, put, query};
+use crate::route::{Mark, Right, Route, delete, put, query};
 
 /// How long a server that has just joined may take to state its release.
 const STATEMENT_WAIT: Duration = Duration::from_secs(2);
@@ -42,7 +42,6 @@ pub(crate) const ROUTES: &[Route] = &[
     .with(&[CAS])
     .accepts(OF_EDGES)
     .returns(schema_of::<bool>())
-    .on(Host::Server)
     .marked(Mark::Extension)
     .needs(Right::Writing(&[Resource::Service])),
     delete(
@@ -51,7 +50,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(remove(call)),
     )
     .returns(schema_of::<bool>())
-    .on(Host::Server)
     .marked(Mark::Extension),
     put(
         "/v1/acme/renew/{name}",
@@ -60,7 +58,6 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .with(&[HOST])
     .returns(schema_of::<bool>())
-    .on(Host::Server)
     .marked(Mark::Extension),
 ];
 

@@ -309,6 +309,8 @@ mod tests {
         assert_eq!(
             free,
             [
+                "GET /v1/acme/state/ gives",
+                "PUT /v1/acme/state/ takes",
                 "GET /v1/operator/bridge/row/ gives",
                 "PUT /v1/operator/bridge/change takes",
                 "PUT /v1/operator/bridge/errand takes",
