@@ -207,12 +207,19 @@ async fn delete_expired(term: &LeaderTerm, shared: &Shared) {
         return;
     };
 
-    // A timer fires once. A session that was not deleted needs a new one, or it would neither
-    // expire nor be renewable.
-    warn!(
-        error = &error as &dyn std::error::Error,
-        "could not delete an expired session; its TTL starts again"
-    );
+    if error.may_be_pending() {
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "an expired session may not have been deleted; this leader refuses to renew it"
+        );
+    } else {
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "could not delete an expired session; its TTL starts again"
+        );
+    }
+
+    // A timer fires once. A session that was not deleted needs a new one, or it would never expire.
     let registry = term.registry();
     for session in due.iter().filter_map(|id| registry.session(id)) {
         if error.may_be_pending() {
