@@ -503,6 +503,28 @@ fn a_visitor_changes_its_version_once_and_only_with_a_page() {
 }
 
 #[test]
+fn only_the_subsets_of_a_release_give_visitors_a_cookie() {
+    for (name, is_of_release) in [
+        ("release-new", true),
+        ("blue-release-new", true),
+        ("prerelease-new", false),
+    ] {
+        let subsets = json!({"Subsets": {"stable": {}, name: {}}});
+        let splits = json!({"Splits": [
+            {"ServiceSubset": "stable", "Weight": 50},
+            {"ServiceSubset": name, "Weight": 50},
+        ]});
+        let rules = rules([
+            resolver("web", subsets),
+            entry("service-splitter", "web", splits),
+        ]);
+
+        let has_cookie = Browser::default().get(&rules, "/", 0).cookie.is_some();
+        assert_eq!(has_cookie, is_of_release, "{name}");
+    }
+}
+
+#[test]
 fn an_asset_without_a_cookie_is_of_the_old_version_if_the_service_has_pages() {
     let half = release_at(50);
     let is_split = || (0..50).any(|turn| Browser::default().reaches_new(&half, "/main.js", turn));

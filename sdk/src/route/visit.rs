@@ -117,7 +117,11 @@ impl Versions {
 
 impl Version {
     fn of(subset: &Subset) -> Option<Self> {
-        let [is_old, is_new] = RELEASE_SUBSETS.map(|name| subset.name().ends_with(name));
+        // Within a subset of the user, the name is that subset's, a hyphen, and one of these.
+        let [is_old, is_new] = RELEASE_SUBSETS.map(|name| {
+            let prefix = subset.name().strip_suffix(name);
+            prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('-'))
+        });
         (is_old || is_new).then(|| Self {
             is_new,
             tag: (xx64(subset.definition().as_bytes()) as u32).max(NO_PAGE + 1),
