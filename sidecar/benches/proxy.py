@@ -12,7 +12,8 @@ rule, starts a trace for each request, and has its metrics and its error log on.
 
 Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; `mtls`, calls over
 HTTP/1.1 to an instance with TLS that verifies the proxy's certificate; `inbound`, the requests of `mixed` from outside to the
-sidecar's inbound port; and `two-hops`, the same through the caller's proxy and then the instance's, as with `run --port auto`.
+sidecar's inbound port; `two-hops`, the same through the caller's proxy and then the instance's, as with `run --port auto`; and
+`edge`, the same through an edge without TLS.
 
 With `--instructions DIRECTORY`, the sidecars and HAProxy run under callgrind, and the table has their instructions for a request. That
 leaves out the kernel, but also most of the noise. The directory gets the profiles, for `callgrind_annotate`; it shows names if the
@@ -36,7 +37,7 @@ import urllib.request
 from collections.abc import Callable
 
 BODY = "x" * 100
-TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "two-hops"]
+TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "two-hops", "edge"]
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
 # The requests of `mixed`, in random order. A quarter each, independently: POST with 1 KB, a cookie of 2 KB, a chunked response.
@@ -226,6 +227,9 @@ def sidecar(table, registry, instance, name):
         service = {"name": name, "port": instance, "address": "127.0.0.1"}
         return json.dumps({**common, "service": service, "inbound": {"listen": "127.0.0.1:0"}})
 
+    if table == "edge":
+        return json.dumps({**common, "edge": {"listen": "127.0.0.1:0", "routes": [f"*={name}"]}})
+
     calls = {"mesh": True} if table == "mtls" else {}
     protocol = "http2" if table in ("http2", "grpc") else "http1"
     settings = {**common, "upstreams": [{"service": name, "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
@@ -332,7 +336,12 @@ def start_sidecars(table: str, args: argparse.Namespace, processes: Processes, r
         settings = processes.write(f"sidecar-{len(processes.started)}.json", sidecar(hop, registry, backend, service))
         process = start_proxy(args, processes, binary, "--config", settings)
         addresses = json.loads(process.stdout.readline())
-        address = addresses["inbound"] if hop == "inbound" else addresses["upstreams"][service]
+        if hop == "inbound":
+            address = addresses["inbound"]
+        elif hop == "edge":
+            address = addresses["edge"]["http"]
+        else:
+            address = addresses["upstreams"][service]
         pids.append(process.pid)
     return int(address.rsplit(":", 1)[1]), pids
 
@@ -397,7 +406,7 @@ def measure(table, args, processes, registry):
     for name, port, _ in subjects:
         wait_for(name, port)
         print(f"  {name} has port {port}", file=sys.stderr)
-    requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED, "two-hops": MIXED}.get(table)
+    requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED, "two-hops": MIXED, "edge": MIXED}.get(table)
     requests = requests and processes.write("requests", requests)
     uses_wrk = table not in ("http2", "grpc")
     load = lambda port, connections, seconds: (wrk if uses_wrk else h2load)(port, connections, seconds, requests)
