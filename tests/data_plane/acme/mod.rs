@@ -210,6 +210,31 @@ fn a_refused_order_is_explained_and_no_other_edge_repeats_it_early() {
 
 #[test]
 #[ignore = "needs Pebble: cargo verify"]
+fn a_certificate_that_does_not_fit_is_named_and_fetched_again_later() {
+    let node = Node::dev();
+    let _web = start_web(node.http);
+    let pebble = Pebble::start(SIX_DAYS);
+
+    // The state of another CA leaves room for an account and an order, but not for a certificate.
+    let filler = "x".repeat(512 * 1024 - 1_500);
+    let other = json!({"other": {"Claim": {"Holder": filler, "Until": 0}}});
+    node.http.put_json("/v1/acme/state/edge", &other);
+    let edge = Edge::start(node.http.address, &pebble, &[]);
+    pebble.door.lead_to(edge.http);
+    let _problem = until_listed(node.http, "edge", "a certificate cannot be ordered");
+
+    wait::until_true("room in the state", LIMIT, || {
+        let mut stored = node.http.get("/v1/acme/state/edge").ok().json();
+        stored["State"].as_object_mut().unwrap().remove("other");
+        let path = format!("/v1/acme/state/edge?cas={}", stored["ModifyIndex"]);
+        node.http.put(&path, stored["State"].to_string()).json() == json!(true)
+    });
+    edge.until_served("shop.test", &pebble);
+    assert_eq!(pebble.orders(), 1);
+}
+
+#[test]
+#[ignore = "needs Pebble: cargo verify"]
 fn the_hosts_of_an_entry_are_followed_and_a_file_wins() {
     let node = Node::dev();
     let _web = start_web(node.http);

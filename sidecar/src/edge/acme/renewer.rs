@@ -20,6 +20,8 @@ use super::shared_state::{SharedState, StateError};
 use crate::edge::certificates::{Certificate, now, timestamp};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The longest pause while the registry fails.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The seconds for which a claim lasts.
 const CLAIM_S: i64 = 15;
 const EXTEND_EVERY: Duration = Duration::from_secs(4);
@@ -46,12 +48,20 @@ enum Stop {
 
 impl Renewer {
     pub(super) async fn run(self) {
+        let mut pause = LOOK_EVERY;
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(pause).await;
 
             let fault = match self.work().await {
                 Ok(()) | Err(StateError::TakenOver) => None,
                 Err(error) => Some(format!("{:#}", anyhow::Error::from(error))),
+            };
+
+            // A registry that refuses a result cannot store the time of the next attempt either.
+            // The CA must not be asked again every second.
+            pause = match fault {
+                Some(_) => (pause * 2).min(PAUSE_MAX),
+                None => LOOK_EVERY,
             };
             self.fault.send_replace(fault);
         }
