@@ -362,6 +362,16 @@ fn envoy_follows_subsets_redirects_and_failover() {
 
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
+fn envoy_calls_no_instance_whose_port_is_one_of_udp() {
+    let stage = Stage::start();
+
+    let of_udp = json!({"Meta": {"callboard-udp": "true"}});
+    stage.instances[0].register(&stage.node.http, "greeter", &of_udp);
+    stage.until_called("b");
+}
+
+#[test]
+#[ignore = "needs Envoy: cargo verify"]
 fn envoy_follows_each_step_of_a_release() {
     let stage = Stage::start();
     let http = stage.node.http;
