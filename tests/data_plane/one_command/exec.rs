@@ -43,8 +43,9 @@ fn an_unknown_upstream_is_named_with_the_nearest_service() {
     let mut process = exec(&node, flags, "echo started >&2");
     assert!(process.wait(LIMIT).success());
 
+    // A thread of its own writes the log, so the command's line may come first.
     let said = process.stderr();
-    let [warning, "started"] = said.lines().collect::<Vec<_>>()[..] else {
+    let ([warning, "started"] | ["started", warning]) = said.lines().collect::<Vec<_>>()[..] else {
         panic!("{said}");
     };
     assert!(
