@@ -135,5 +135,8 @@ fn long_a_container_that_ends_after_a_new_socket_leaves_the_catalog() {
     engine.check("docker rm --force callboard-trial-web-3", "");
 
     engine.until_shown(INSTANCES, "passing passing");
-    engine.check("docker compose logs labels", "…the mounted one is dead…");
+
+    // The engine loses the last lines of a container that ends while it is away.
+    let starts = "docker compose logs labels | grep -c 'following the containers'";
+    engine.check(starts, "2");
 }
