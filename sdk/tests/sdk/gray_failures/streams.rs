@@ -64,10 +64,16 @@ fn a_new_instance_gets_its_share_of_ordinary_calls_and_most_new_streams() {
                 let shares = ordinary_shares(&caller, pace).await;
                 assert!(are_even(&shares), "{front:?} {path} {pace:?}: {shares:.0?}");
 
-                let _more = subscribe(&caller, path, 8).await;
-                let at_new = caller.fleet.take_shares()[3];
-                let least = if front == Front::Tower { 25.0 } else { 75.0 };
-                assert!(at_new >= least, "{front:?} {path}: {at_new:.0} %");
+                // Without a path, a new stream looks like an ordinary call, and takes its turn.
+                if front == Front::Tower {
+                    let _more = subscribe(&caller, path, 80).await;
+                    let shares = caller.fleet.take_shares();
+                    assert!(are_even(&shares), "{front:?} {path}: {shares:.0?}");
+                } else {
+                    let _more = subscribe(&caller, path, 8).await;
+                    let at_new = caller.fleet.take_shares()[3];
+                    assert!(at_new >= 75.0, "{front:?} {path}: {at_new:.0} %");
+                }
             });
         }
     }
