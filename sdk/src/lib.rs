@@ -102,6 +102,8 @@ mod thread_index;
 
 // Only for our own programs.
 #[doc(hidden)]
+pub mod good_calls;
+#[doc(hidden)]
 pub mod name;
 #[doc(hidden)]
 pub mod token_bucket;

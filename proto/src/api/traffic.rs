@@ -316,6 +316,12 @@ pub struct RouteCalls {
         deserialize_with = "null_as_empty"
     )]
     pub latencies: Vec<(u8, u32)>,
+    /// The part of `Latencies` whose responses are errors, or have a status of 4xx.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub bad_latencies: Vec<(u8, u32)>,
     /// The geometric mean of the times to a response that is no error, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub typical_us: Option<u32>,
@@ -328,6 +334,46 @@ pub struct RouteCalls {
     /// Those with another status of 4xx.
     #[serde(skip_serializing_if = "is_zero")]
     pub invalid: u64,
+    /// The attempts with status 302, 303 or 307.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub redirected: u64,
+    /// The part of `Unanswered` that the caller has cancelled.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub cancelled: u64,
+    /// What the route has usually given this process, before this period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usual: Option<UsualCalls>,
+}
+
+/// The calls to a route in about the last half hour, without failures and incidents. A new leader
+/// compares with them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct UsualCalls {
+    /// The time in which they were made.
+    pub seconds: u64,
+    /// The responses below status 400, in the buckets of the route's `Latencies`.
+    #[serde(deserialize_with = "null_as_empty")]
+    pub latencies: Vec<(u8, u32)>,
+    /// The number of those responses, without the statuses 302, 303 and 307.
+    pub served: u64,
+    /// The responses with one of those statuses, or one of 4xx.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub turned_away: u64,
+    /// The calls that the caller has cancelled.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub cancelled: u64,
+}
+
+fn add_buckets(sums: &mut Vec<(u8, u32)>, buckets: &[(u8, u32)]) {
+    for &(bucket, calls) in buckets {
+        match sums.iter_mut().find(|(known, _)| *known == bucket) {
+            Some((_, sum)) => *sum = sum.saturating_add(calls),
+            None => sums.push((bucket, calls)),
+        }
+    }
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -348,7 +394,7 @@ impl RouteCalls {
         others.into_iter().fold(self.calls, u64::saturating_sub)
     }
 
-    /// Adds the calls of another row.
+    /// Adds the calls of another row, and keeps its own `Usual`.
     pub fn add(&mut self, other: &Self) {
         // This comes first, because it weighs the rows by their calls.
         self.typical_us = match (self.typical_us, other.typical_us) {
@@ -362,17 +408,11 @@ impl RouteCalls {
             }
             (own_us, other_us) => own_us.or(other_us),
         };
-        for &(bucket, calls) in &other.latencies {
-            match self
-                .latencies
-                .iter_mut()
-                .find(|(known, _)| *known == bucket)
-            {
-                Some((_, sum)) => *sum = sum.saturating_add(calls),
-                None => self.latencies.push((bucket, calls)),
-            }
-        }
+        add_buckets(&mut self.latencies, &other.latencies);
+        add_buckets(&mut self.bad_latencies, &other.bad_latencies);
 
+        self.redirected = self.redirected.saturating_add(other.redirected);
+        self.cancelled = self.cancelled.saturating_add(other.cancelled);
         self.forbidden = self.forbidden.saturating_add(other.forbidden);
         self.not_found = self.not_found.saturating_add(other.not_found);
         self.invalid = self.invalid.saturating_add(other.invalid);
@@ -495,6 +535,12 @@ pub struct RouteTimes {
     /// The geometric mean of their times, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub typical_us: Option<u32>,
+    /// Their times, in the buckets of the route's `Latencies`.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub latencies: Vec<(u8, u32)>,
     /// The attempts that have waited for 5 s, and still do. Each is reported once.
     #[serde(skip_serializing_if = "is_zero")]
     pub overdue: u64,
@@ -534,6 +580,8 @@ pub struct TrafficReceipt {
     pub detailed: bool,
     /// Whether it also knows latencies, classes of status, waits and the lives of processes.
     pub diagnoses: bool,
+    /// Whether it also knows `Usual`, and the other fields by which it counts good calls.
+    pub counts_good_calls: bool,
     /// The services of the summary whose versions a release compares.
     #[serde(
         skip_serializing_if = "Vec::is_empty",

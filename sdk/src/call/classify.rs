@@ -113,7 +113,7 @@ pub(crate) enum Awaited {
 }
 
 /// Returns why the head of a response is not that of a success.
-pub(super) fn head_failure(
+pub(crate) fn head_failure(
     status: StatusCode,
     headers: &HeaderMap,
     is_grpc: bool,

@@ -132,6 +132,8 @@ pub(crate) use self::{
 pub use crate::compat::call::*;
 #[cfg(all(feature = "axum", feature = "metrics"))]
 pub(crate) use classify::counted_grpc_status;
+#[cfg(feature = "testing")]
+pub(crate) use classify::head_failure;
 // Only for our own programs.
 #[doc(hidden)]
 pub use self::resolved_rules::{ResolvedRules, WatchService};

@@ -49,6 +49,9 @@ pub use raw::RawApi;
 pub use session::SessionApi;
 pub use stats::ClientStats;
 pub use status::StatusApi;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use traffic::simulated::SimulatedReporter;
 pub use typed::Versioned;
 
 #[doc(inline)]

@@ -7,6 +7,8 @@
 mod delivery;
 mod limits;
 mod served;
+#[cfg(feature = "testing")]
+pub(super) mod simulated;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};

@@ -11,7 +11,7 @@ mod route_row;
 mod route_tree;
 mod samples;
 mod tally;
-mod usual_times;
+mod usual_routes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

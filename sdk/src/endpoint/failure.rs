@@ -47,6 +47,8 @@ pub enum Failure {
     Other,
     /// The handler of a server has panicked.
     Panic,
+    /// The server's certificate is from an unknown CA, or for another name.
+    CertificateUntrusted,
 }
 
 /// The permission that a token lacks to see instances.
@@ -134,6 +136,7 @@ impl fmt::Display for Failure {
             Self::Hidden(by) => return write!(f, "{}{}", FailureCount::TOKEN_LACKS, by.as_str()),
             Self::Connect => FailureCount::NO_CONNECTION,
             Self::CertificateTime => FailureCount::CERTIFICATE_TIME,
+            Self::CertificateUntrusted => FailureCount::CERTIFICATE_UNTRUSTED,
             Self::Broken => "broken connection",
             Self::Timeout => "timeout",
             Self::Cancelled => "cancelled by the caller",

@@ -30,6 +30,9 @@ pub enum Rejection {
     /// One side finds the certificate of the other expired, or not valid yet.
     #[error("{}", FailureCount::CERTIFICATE_TIME)]
     CertificateTime,
+    /// The certificate of the other side is from an unknown CA, or for another name.
+    #[error("{}", FailureCount::CERTIFICATE_UNTRUSTED)]
+    CertificateUntrusted,
 }
 
 /// An error of TLS, with the words that explain it.
@@ -61,6 +64,10 @@ impl Rejection {
         if let Some(explained) = error.downcast_ref::<Explained>() {
             return Some(explained.rejection);
         }
+        #[cfg(feature = "tls")]
+        if let Some(rustls::Error::InvalidCertificate(_)) = error.downcast_ref() {
+            return Some(Self::CertificateUntrusted);
+        }
         if let Some(http2) = error.downcast_ref::<h2::Error>() {
             let needs_tls = http2.reason() == Some(h2::Reason::INADEQUATE_SECURITY);
             return needs_tls.then_some(Self::Plaintext);
@@ -75,6 +82,7 @@ impl Rejection {
             Self::Denied => Failure::Denied,
             Self::Plaintext => Failure::Plaintext,
             Self::CertificateTime => Failure::CertificateTime,
+            Self::CertificateUntrusted => Failure::CertificateUntrusted,
         }
     }
 }

@@ -232,7 +232,9 @@ impl Mesh {
     }
 
     fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Box<RefusedCaller> {
-        self.refused(Rejection::of(error), chain(error))
+        // A stranger's certificate makes no call to the service.
+        let rejection = Rejection::of(error).filter(|it| *it != Rejection::CertificateUntrusted);
+        self.refused(rejection, chain(error))
     }
 
     fn refused(&self, rejection: Option<Rejection>, reason: String) -> Box<RefusedCaller> {

@@ -40,6 +40,8 @@ impl FailureCount {
     pub const NO_CONNECTION: &str = "no connection";
     /// The cause of a call whose TLS handshake failed for the validity period of a certificate.
     pub const CERTIFICATE_TIME: &str = "certificate expired or clock wrong";
+    /// The cause of a call whose TLS handshake failed for another fault of the server's certificate.
+    pub const CERTIFICATE_UNTRUSTED: &str = "certificate not trusted";
     /// Stands for an unknown cause, and for the causes that found no row.
     pub const OTHER: &str = "other cause";
 

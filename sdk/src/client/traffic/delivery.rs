@@ -10,7 +10,7 @@ use callboard_proto::api::traffic::{ComparedService, INTERVAL_MS, TrafficReceipt
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
-use super::limits::{keep_totals, remove_details, remove_symptoms};
+use super::limits::{keep_totals, remove_details, remove_symptoms, remove_usual};
 use crate::error::{Error, chain};
 use crate::registry::{Api, decode, encode};
 
@@ -26,6 +26,7 @@ pub(super) struct Delivery {
     /// False while the leader is of a release without routes, samples and served calls.
     takes_details: bool,
     takes_symptoms: bool,
+    takes_usual: bool,
     /// The services whose versions a release compares, by their names in lower case.
     compared: HashMap<String, ComparedService>,
     marks_requests: Arc<AtomicBool>,
@@ -38,6 +39,7 @@ impl Delivery {
             refusal: None,
             takes_details: true,
             takes_symptoms: true,
+            takes_usual: true,
             compared: HashMap::new(),
             marks_requests,
         }
@@ -67,6 +69,8 @@ impl Delivery {
             remove_details(&mut summary);
         } else if !self.takes_symptoms {
             remove_symptoms(&mut summary);
+        } else if !self.takes_usual {
+            remove_usual(&mut summary);
         }
 
         match send(api, &summary).await {
@@ -82,6 +86,7 @@ impl Delivery {
         if receipt.stored {
             self.takes_details = receipt.detailed;
             self.takes_symptoms = receipt.diagnoses;
+            self.takes_usual = receipt.counts_good_calls;
             self.note_compared(receipt, summary);
             if self.refusal.take().is_some() {
                 info!(

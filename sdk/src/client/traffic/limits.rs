@@ -78,8 +78,24 @@ fn limit_edge(edge: &mut EdgeState) {
     }
 }
 
-/// Removes what a leader that does not diagnose would log as unknown.
+/// Removes what a leader that does not count good calls would log as unknown.
+pub(super) fn remove_usual(summary: &mut TrafficSummary) {
+    for calls in all_calls(summary) {
+        for row in &mut calls.routes {
+            row.bad_latencies.clear();
+            row.redirected = 0;
+            row.cancelled = 0;
+            row.usual = None;
+        }
+        for times in calls.endpoints.iter_mut().flat_map(|at| &mut at.routes) {
+            times.latencies.clear();
+        }
+    }
+}
+
+/// The same for a leader that does not diagnose.
 pub(super) fn remove_symptoms(summary: &mut TrafficSummary) {
+    remove_usual(summary);
     summary.life = None;
     if let Some(edge) = &mut summary.edge {
         edge.refused = None;

@@ -98,6 +98,7 @@ impl Row {
         row.route = self.route.to_string();
         row.successes = self.successes.calls;
         row.typical_us = self.successes.geometric_mean_us();
+        row.latencies = self.successes.buckets.filled();
         row.overdue = self.overdue;
         row
     }

@@ -13,7 +13,7 @@ use super::endpoint_times::EndpointTimes;
 use super::route_row::RouteRow;
 use super::route_tree::RouteTree;
 use super::samples::Samples;
-use super::usual_times::UsualTimes;
+use super::usual_routes::UsualRoutes;
 use crate::endpoint::failure::{Class, Failure};
 
 /// The maximum number of routes in a period. Further ones share the empty route.
@@ -30,7 +30,7 @@ pub(super) struct Tally {
     causes: Vec<CauseRow>,
     samples: Samples,
     all: RouteRow,
-    usual: UsualTimes,
+    usual: UsualRoutes,
     /// Present during a release of the service.
     pub(super) times: Option<EndpointTimes>,
     abandoned: HashMap<u32, u64>,
@@ -136,6 +136,10 @@ impl Tally {
 
     /// Ends the period. What was learned about routes stays.
     pub(super) fn take(&mut self, now_ms: u64) -> Period {
+        // What is usual is learned under the real names, also of those that may not leave yet.
+        for (route, row) in &self.routes {
+            self.usual.add(*route, &row.finish());
+        }
         self.rename(RouteTree::publish);
         let all = std::mem::take(&mut self.all);
         let mut period = Period {
@@ -156,8 +160,10 @@ impl Tally {
         for (route, row) in self.routes.drain(..) {
             let mut row = row.finish();
             row.route = route.to_string();
+            row.usual = self.usual.told(route);
             period.routes.push(row);
         }
+        self.usual.end_period(now_ms);
 
         // Only the first rows of a table keep their route.
         self.causes

@@ -132,7 +132,10 @@ impl EndpointStats {
         let service = self.shared();
         let mark_before = self.load().mark();
 
-        if matches!(failure, Failure::Connect | Failure::CertificateTime) {
+        if matches!(
+            failure,
+            Failure::Connect | Failure::CertificateTime | Failure::CertificateUntrusted
+        ) {
             self.count_consecutive_failure();
             self.eject(CONNECT_REFUSED);
             return true;
