@@ -104,7 +104,8 @@ fn an_ejected_instance_is_named_although_calls_succeed() {
         0,
         &json!([{"ID": "db-2", "Node": "n1", "Ejected": "connect"}]),
     );
-    let text = "1 instance is ejected; db-2 on n1: ejected by web (no connection)";
+    let text = "1 instance is ejected; db-2 on n1: 2 of 10 calls failed, ejected by web (no \
+                connection)";
     check(
         &after(&ejected, "status"),
         0,

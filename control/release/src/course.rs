@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use callboard_diagnosis::traffic::Symptom;
 use callboard_proto::duration::GoDuration;
 use callboard_registry::{Figures, Tally};
 
@@ -10,7 +11,7 @@ use crate::crashes::Crashes;
 use crate::evidence::{BothVersions, Calls, Evidence};
 use crate::fleet::Fleet;
 use crate::judge::{Fault, Judgment, judge};
-use crate::neighbors::{Blame, Concern, Effect, Harm, Neighbors, Symptom, Withdrawal};
+use crate::neighbors::{Blame, Concern, Effect, Harm, Neighbors, Withdrawal};
 use crate::pace::{CALLS_MIN, CALLS_WAIT, Pace, least_time, pace, seconds_more, skip};
 use crate::plan::{deadline, last_comparison};
 use crate::release::ReleaseState::{Aborted, Held, Paused, Promoted};
@@ -255,8 +256,8 @@ impl Course<'_> {
     }
 
     fn fail_for_harm(&self, harm: &Harm, percent: u8) -> Next {
-        let (cause, changed) = match harm.gauge.symptom {
-            Symptom::Failing => (Cause::Errors, None),
+        let (cause, changed) = match harm.name.symptom {
+            Symptom::Failing | Symptom::Hanging => (Cause::Errors, None),
             Symptom::Rejected => (Cause::Route, harm.name.route.clone()),
             Symptom::Slow => (Cause::Latency, harm.name.route.clone()),
         };

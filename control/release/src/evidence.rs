@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use callboard::good_calls::{Histogram, Outcomes, Share, USUAL_CALLS};
 use callboard_proto::api::traffic::INTERVAL_MS;
 
 use crate::changed_routes::ChangedRoutes;
 use crate::crashes::Crashes;
 use crate::failing::Failing;
-use crate::share::Share;
 
 /// A window ends after this time, once the old version has enough calls to be a baseline.
 pub(crate) const WINDOW: Duration = Duration::from_millis(INTERVAL_MS as u64);
-pub(crate) const BASELINE_CALLS: f64 = 20.0;
 /// The number of windows that are kept.
 const KEPT: usize = 720;
 /// The number of timed routes that a version has in a window, and that of its rows of bad calls.
@@ -86,8 +85,8 @@ pub(crate) struct Window {
 pub(crate) struct Side {
     pub(crate) calls: Calls,
     pub(crate) bad: Vec<BadCalls>,
-    /// The times of its successful calls. Earlier SDKs and sidecars report none by route.
-    pub(crate) routes: BTreeMap<String, Times>,
+    /// The times of its successful calls.
+    pub(crate) routes: BTreeMap<String, Histogram>,
 }
 
 /// The calls that ended badly in one way.
@@ -123,11 +122,19 @@ pub(crate) struct BothVersions {
     pub(crate) new: Calls,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct RouteHistory {
     /// Of both versions.
-    pub(crate) calls: f64,
-    pub(crate) old_times: Times,
+    calls: f64,
+    /// The successes of the old one.
+    old: Outcomes,
+}
+
+impl RouteHistory {
+    /// The time after which a response of the old version is late, once that is known.
+    pub(crate) fn bound_ms(&self) -> Option<f64> {
+        Some(self.old.usual_times()?.bound_ms)
+    }
 }
 
 impl Evidence {
@@ -167,9 +174,14 @@ impl Evidence {
 
     /// Adds the calls of one summary.
     pub(crate) fn add(&mut self, source: Source, old: Side, new: Side, now: Instant) {
-        for (route, times) in &old.routes {
-            if let Some(history) = self.routes.get_mut(route) {
-                history.old_times.add(*times);
+        for (side, is_old) in [(&old, true), (&new, false)] {
+            for (route, times) in &side.routes {
+                if let Some(history) = self.count_route(route, times.calls()).filter(|_| is_old) {
+                    history.old.times.add(times);
+                }
+            }
+            for row in &side.bad {
+                self.count_route(&row.route, row.calls);
             }
         }
 
@@ -199,10 +211,20 @@ impl Evidence {
         windows[0].new.add(new);
     }
 
-    pub(crate) fn add_route(&mut self, route: &str, calls: f64) {
-        if self.routes.len() < KEPT_ROUTES || self.routes.contains_key(route) {
-            self.routes.entry(route.to_owned()).or_default().calls += calls;
+    /// Returns none if the route finds no room.
+    fn count_route(&mut self, route: &str, calls: f64) -> Option<&mut RouteHistory> {
+        if self.routes.len() >= KEPT_ROUTES && !self.routes.contains_key(route) {
+            return None;
         }
+        let history = self.routes.entry(route.to_owned()).or_default();
+        history.calls += calls;
+        Some(history)
+    }
+
+    /// A route's share of all calls.
+    pub(crate) fn share_of(&self, route: &str) -> f64 {
+        let all: f64 = self.routes.values().map(|it| it.calls).sum();
+        self.routes.get(route).map_or(0.0, |it| it.calls / all)
     }
 
     pub(crate) fn windows(&self, source: Source) -> &VecDeque<Window> {
@@ -232,7 +254,7 @@ impl Evidence {
             }
         }
 
-        let half = self.step.calls.new.all.max(BASELINE_CALLS) / 2.0;
+        let half = self.step.calls.new.all.max(USUAL_CALLS) / 2.0;
         let prevailing = by_cause.into_iter().find(|(_, calls)| *calls > half);
         prevailing.map(|(cause, _)| cause)
     }
@@ -266,7 +288,7 @@ impl Step {
 
 impl Window {
     fn is_open(&self, step: &Step, now: Instant) -> bool {
-        let lacks_baseline = step.percent < 100 && self.old.calls.all < BASELINE_CALLS;
+        let lacks_baseline = step.percent < 100 && self.old.calls.all < USUAL_CALLS;
         self.step == step.number && (now < self.began + WINDOW || lacks_baseline)
     }
 }
@@ -276,7 +298,7 @@ impl Side {
         self.calls.add(other.calls);
         for (route, times) in other.routes {
             if self.routes.len() < KEPT_ROWS || self.routes.contains_key(&route) {
-                self.routes.entry(route).or_default().add(times);
+                self.routes.entry(route).or_default().add(&times);
             }
         }
 

@@ -19,8 +19,8 @@
 //! 2. `watch` collects the `evidence` about both versions of the `fleet`: the calls in each
 //!    `summary`, `crashes`, and `failing` instances.
 //! 3. `judge` compares the versions, apart from the `changed_routes`. `neighbors` compares the calls
-//!    around the service with those before the release. `pace` says when a step has had enough calls
-//!    and time.
+//!    around the service with those before the release. Both use the comparison of the diagnosis.
+//!    `pace` says when a step has had enough calls and time.
 //! 4. `course` makes the next state of that: another step, the promotion, or a failure.
 //! 5. `leader` writes it, and `report` shows it with its `notes`.
 //!
@@ -47,7 +47,6 @@ mod property_tests;
 mod release;
 mod report;
 mod request;
-mod share;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]

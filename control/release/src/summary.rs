@@ -1,15 +1,15 @@
 //! Reads the rows of a traffic summary as evidence.
 
-use callboard_proto::api::traffic::{EndpointCalls, FailureCount, OVERDUE_MS};
+use std::collections::BTreeMap;
+
+use callboard::good_calls::{Histogram, Share, USUAL_CALLS};
+use callboard_proto::api::traffic::{EndpointCalls, FailureCount, OVERDUE_MS, RouteCalls};
 use callboard_proto::legacy_text::CallStatus;
 
-use crate::evidence::{BASELINE_CALLS, BadCalls, Calls, Evidence, Side, Times};
-use crate::share::Share;
+use crate::evidence::{BadCalls, Calls, Evidence, RouteHistory, Side, Times};
 
 /// Each redirect to a moved page is followed by a good call. More than this share means a loop.
 const MOVES_MAX: f64 = 2.0 / 3.0;
-/// On a route that takes longer at the old version, an overdue call is only a slow one.
-const QUICK_MS: f64 = 1000.0;
 
 /// The permanent redirects of pages among the calls to an instance.
 pub(crate) fn moves(row: &EndpointCalls) -> Share {
@@ -28,7 +28,7 @@ pub(crate) fn without_intended(row: &EndpointCalls, evidence: &Evidence) -> Endp
         routes,
         ..
     } = evidence;
-    let is_loop = moves.bad > MOVES_MAX * moves.all.max(BASELINE_CALLS);
+    let is_loop = moves.bad > MOVES_MAX * moves.all.max(USUAL_CALLS);
     let is_intended = |it: &FailureCount| {
         is_doubtful(it) && changed.contains(&it.route) || is_move(it) && !is_loop
     };
@@ -48,18 +48,17 @@ pub(crate) fn without_intended(row: &EndpointCalls, evidence: &Evidence) -> Endp
     }
 
     for times in row.routes.iter_mut().filter(|it| it.overdue > 0) {
-        let old_ms = routes
-            .get(&times.route)
-            .and_then(|it| it.old_times.typical_ms());
-        if changed.contains(&times.route) || old_ms > Some(QUICK_MS) {
+        // On a route that may take as long at the old version, an overdue call is only a slow one.
+        let bound_ms = routes.get(&times.route).and_then(RouteHistory::bound_ms);
+        if changed.contains(&times.route) || bound_ms > Some(OVERDUE_MS.into()) {
             times.overdue = 0;
         }
     }
     row
 }
 
-/// The calls to one instance.
-pub(crate) fn side(row: &EndpointCalls) -> Side {
+/// The calls to one instance. `routes` are those of all instances.
+pub(crate) fn side(row: &EndpointCalls, routes: &[RouteCalls]) -> Side {
     let failed = row.errors.saturating_add(row.unanswered) as f64;
     let mut bad: Vec<_> = row.bad_calls.iter().map(named).collect();
 
@@ -86,22 +85,48 @@ pub(crate) fn side(row: &EndpointCalls) -> Side {
             calls: times.overdue as f64,
         });
     }
-    let timed = row.routes.iter().filter(|it| !it.route.is_empty());
-    let routes = timed.filter_map(|it| {
-        let times = Times::new(it.successes as f64, milliseconds(it.typical_us?.into()));
-        Some((it.route.clone(), times))
-    });
 
     // A call may begin in one summary and end in the next.
-    let all = (row.calls as f64).max(bad.iter().map(|row| row.calls).sum());
+    let bad_calls = bad.iter().map(|row| row.calls).sum();
+    let all = (row.calls as f64).max(bad_calls);
     let times = row.typical_us.map_or_else(Times::default, |micros| {
         Times::new(all - failed, milliseconds(micros.into()))
     });
     Side {
         calls: Calls { all, failed, times },
         bad,
-        routes: routes.collect(),
+        routes: successes(row, routes, all - bad_calls),
     }
+}
+
+/// The times of the successful calls to an instance, by route.
+fn successes(
+    row: &EndpointCalls,
+    routes: &[RouteCalls],
+    calls: f64,
+) -> BTreeMap<String, Histogram> {
+    let mut by_route = BTreeMap::new();
+    for times in &row.routes {
+        let mut histogram = Histogram::default();
+        histogram.add_buckets(&times.latencies);
+        if times.latencies.is_empty() {
+            histogram = Histogram::of_typical(times.successes as f64, times.typical_us);
+        }
+        by_route.insert(times.route.clone(), histogram);
+    }
+
+    // Earlier releases report no routes of an instance, so it gets its part of each.
+    if row.routes.is_empty() {
+        let all: f64 = routes.iter().map(|it| it.good() as f64).sum();
+        let parts = routes
+            .iter()
+            .map(|it| (it.route.clone(), it.good() as f64 / all));
+        for (route, part) in parts.chain(routes.is_empty().then(|| (String::new(), 1.0))) {
+            by_route.insert(route, Histogram::of_typical(part * calls, row.typical_us));
+        }
+    }
+    by_route.retain(|_, times| times.calls() > 0.0);
+    by_route
 }
 
 /// Whether the process of the instance was not listening.

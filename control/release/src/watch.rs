@@ -301,7 +301,7 @@ impl ReleaseWatch {
                 continue;
             };
 
-            side.add(summary::side(row));
+            side.add(summary::side(row, &calls.routes));
             // Callers soon avoid a broken instance, so it hardly shows in its version's totals. The
             // failures of each instance are therefore tracked too.
             failing.note(&key, row, now);
@@ -309,14 +309,9 @@ impl ReleaseWatch {
                 crashes.refused_at(&key, now);
             }
         }
-        if old.calls.all + new.calls.all == 0.0 {
-            return;
+        if old.calls.all + new.calls.all > 0.0 {
+            self.evidence.add(source, old, new, now);
         }
-
-        for row in &calls.routes {
-            self.evidence.add_route(&row.route, row.calls as f64);
-        }
-        self.evidence.add(source, old, new, now);
     }
 }
 

@@ -128,8 +128,8 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
             .iter()
             .all(|it| it.service != problem.service)
         {
-            problem.preceded_by =
-                preceding_change(problem, &registry, &call.api.changes, &access, now_s);
+            let change = preceding_change(problem, &registry, &call.api.changes, &access, now_s);
+            problem.preceded_by = change.or(problem.preceded_by.take());
         }
     }
 

@@ -18,7 +18,7 @@ use crate::check_output::fill_outputs;
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::report_source::{ReadResult, Source as _};
-use crate::resolve::{missing_permission, nearest_service, rule_entries};
+use crate::resolve::{last_stopped, missing_permission, nearest_service, rule_entries};
 
 /// The maximum number of ports to try, in total and concurrently.
 const PORTS_MAX: usize = 200;
@@ -39,6 +39,8 @@ pub(super) struct ServiceFacts {
     pub(super) hidden_by: Option<String>,
     /// A known service with a similar name, if it has no instance.
     pub(super) near: Option<String>,
+    /// Its last instance with the node, if it has had one and has none now.
+    pub(super) stopped: Option<String>,
     /// Why its rules cannot be followed, if so.
     pub(super) rules: Result<(), String>,
     /// The DNS response for the service's name; none without a DNS server.
@@ -89,13 +91,15 @@ pub(super) async fn examine(
         conditions: Conditions::fetch(api).await?,
         hidden_by: None,
         near: None,
+        stopped: None,
         rules: rules.map(drop).map_err(|error| error.to_string()),
         dns: None,
     };
     add_instances(api, &mut facts).await?;
 
-    // A service without instances may be a mistyped name.
+    // A service without instances may have been stopped, or be a mistyped name.
     if facts.instances.as_ref().is_ok_and(Vec::is_empty) {
+        facts.stopped = last_stopped(api, name).await?;
         facts.near = nearest_service(api, name).await?;
     }
     if let Some(server) = dns_server {

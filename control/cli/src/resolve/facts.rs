@@ -12,6 +12,7 @@ use callboard_proto::api::query::SLOTS_PARAM;
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::spill;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::check_output::fill_outputs;
@@ -117,6 +118,11 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), 
     // A service that permissions may hide is not reported as missing.
     let is_complete = !hidden.rules && hidden.instances.is_none();
     if facts.rules.is_none() && is_complete && facts.instances.values().all(Vec::is_empty) {
+        if let Some(last) = last_stopped(api, service).await? {
+            let text = format!("the last instance of {service:?} has stopped");
+            return Err(Failure::new(Kind::NotFound, text).hint(format!("start {last} again")));
+        }
+
         let failure = Failure::new(Kind::NotFound, format!("there is no service {service:?}"));
         return Err(match nearest_service(api, service).await? {
             Some(near) => failure.hint(format!("did you mean {near}?")),
@@ -193,6 +199,26 @@ pub(crate) async fn nearest_service(api: &Api, name: &str) -> Result<Option<Stri
         .into_iter()
         .flat_map(|services| services.keys());
     Ok(nearest(names, name))
+}
+
+/// The instance, with its node, that a service without instances has lost last; none if the node
+/// knows of none.
+pub(crate) async fn last_stopped(api: &Api, service: &str) -> Result<Option<String>, Failure> {
+    #[derive(Deserialize)]
+    struct Row {
+        #[serde(rename = "ServiceID")]
+        instance: String,
+        #[serde(rename = "Node")]
+        node: String,
+    }
+
+    let target = Target::new("/v1/changes")
+        .parameter("kind", "instance")
+        .parameter("service", service)
+        .parameter("limit", 1);
+    let rows: Option<ReadResult<Vec<Row>>> = api.look_if_known(target).await?;
+    let last = rows.as_ref().and_then(|rows| rows.value()?.last());
+    Ok(last.map(|row| format!("{} on {}", row.instance, row.node)))
 }
 
 /// The one of `names` of which `name` may be a misspelling.

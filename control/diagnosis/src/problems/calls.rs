@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::{Calls, Report};
-use crate::traffic::{CallProblem, Figures, Symptom, TrafficReport};
+use crate::traffic::{CallProblem, ChangeKind, Figures, Symptom, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
@@ -139,11 +139,16 @@ fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
     let cause = problem.causes.first().map_or("", |row| &row.cause);
 
     if let Some(change) = &problem.preceded_by {
-        return match &change.entry_kind {
-            Some(kind) => format!(
+        let subject = &change.subject;
+        return match (&change.entry_kind, change.kind) {
+            (Some(kind), _) => format!(
                 "callboard config history -kind {kind} -name {service} shows the change; config rollback undoes it"
             ),
-            None => format!("if {service} was deployed, go back to its earlier version"),
+            (None, ChangeKind::Stop) => format!("start {subject} again"),
+            (None, ChangeKind::Calls) => {
+                format!("slow or limit the calls of {subject}, or give {service} more instances")
+            }
+            (None, _) => format!("if {service} was deployed, go back to its earlier version"),
         };
     }
 
@@ -162,6 +167,10 @@ fn remedy(problem: &CallProblem, traffic: &TrafficReport) -> String {
              sidecar or SDK says why its certificate was not renewed"
                 .to_owned()
         }
+        _ if cause == FailureCount::CERTIFICATE_UNTRUSTED => format!(
+            "the log of {caller} says what is wrong with the certificate: give it the CA of \
+             {service}, or correct the name that it expects"
+        ),
         _ if cause.starts_with(FailureCount::TOKEN_LACKS) => format!(
             "access control hides the instances: add {} to a policy of the token of {caller}",
             cause.trim_start_matches(FailureCount::TOKEN_LACKS)

@@ -70,7 +70,7 @@ pub enum Kind {
     ServiceDown,
     /// The application of a service crashes again and again.
     CrashLoop,
-    /// An edge or a worker has vanished without a regular stop.
+    /// An edge or a worker has vanished, or the last edge of a name was stopped.
     Vanished,
     /// Calls to a service fail, or callers avoid an instance.
     Calls,

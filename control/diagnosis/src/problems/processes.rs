@@ -67,9 +67,22 @@ fn judge_missing(report: &mut Report, service: &str, processes: &[&WatchedProces
         ),
     };
     let host = &last.host;
-    let text =
-        format!("the {role} on {host} vanished {seconds} s ago without a regular stop, and {left}");
-    let remedy = format!("start it again; if it runs, look at its way from {host} to the registry");
+    let (text, remedy) = if last.stopped {
+        (
+            format!(
+                "the edge on {host} was stopped {seconds} s ago while it had visitors, and {left}"
+            ),
+            "start it again; if it is meant to stay away, this problem ends after an hour"
+                .to_owned(),
+        )
+    } else {
+        (
+            format!(
+                "the {role} on {host} vanished {seconds} s ago without a regular stop, and {left}"
+            ),
+            format!("start it again; if it runs, look at its way from {host} to the registry"),
+        )
+    };
     report
         .add(
             (severity, Kind::Vanished),

@@ -86,7 +86,7 @@ pub(super) fn drop_release_details(summary: &mut TrafficSummary) {
         at.bad_calls.retain(|row| {
             !matches!(
                 CallStatus::of_cause(&row.cause),
-                Some(CallStatus::Http(300..400))
+                Some(CallStatus::Http(301 | 304 | 308))
             )
         });
     }

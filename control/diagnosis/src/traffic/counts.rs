@@ -20,19 +20,8 @@ impl Counts {
         }
     }
 
-    pub(super) fn add(&mut self, other: Self) {
-        self.begun = self.begun.saturating_add(other.begun);
-        self.failed = self.failed.saturating_add(other.failed);
-        self.unanswered = self.unanswered.saturating_add(other.unanswered);
-    }
-
     /// A call may begin in one summary and fail in the next, so more can fail than begin.
     pub(super) fn calls(self) -> u64 {
         self.begun.max(self.failed)
-    }
-
-    /// The share of the calls that did not succeed, in 0..=1.
-    pub(super) fn failed_share(self) -> f64 {
-        self.failed as f64 / self.calls().max(1) as f64
     }
 }

@@ -1,16 +1,17 @@
 //! Follows the calls of each suffering service to the deepest one that explains it. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
+use callboard::good_calls::BOUND_MS;
 use callboard_proto::api::traffic::FailureCount;
 use callboard_proto::ports;
 
-use super::episode::{Episode, Moment};
-use super::history::{History, Pair};
-use super::rows::OUTSIDE;
-use super::series::{PRESENT, Span, Step, Usual};
-use super::symptom::{CallsOf, Finding, Symptom, examine, is_slower};
-use super::tally::USUAL_CALLS;
+use super::episode::Moment;
+use super::history::History;
+use super::pair::Pair;
+use super::series::{PRESENT, Span, Step};
+use super::symptom::{CallsOf, Finding, Symptom, examine, is_mostly};
+use super::tally::Tally;
 
 /// A dependency explains a service if it has harmed this many calls for each harmed call to it.
 const EXPLAINED: f32 = 0.25;
@@ -44,21 +45,16 @@ pub(super) struct Chain<'a> {
 }
 
 impl<'a> Diagnosis<'a> {
-    /// `edges` are the names of the edges. `is_readable` takes a caller and a service.
+    /// `is_readable` takes a caller and a service.
     pub(super) fn new(
         history: &'a History,
-        edges: &HashSet<&str>,
         is_readable: &'a dyn Fn(&str, &str) -> bool,
         now: Moment,
     ) -> Self {
         let mut callers = BTreeMap::<_, Vec<_>>::new();
         for ((caller, service), pair) in &history.pairs {
-            let is_public = caller == OUTSIDE || edges.contains(caller.as_str());
-            callers.entry(service.as_str()).or_default().push(CallsOf {
-                caller,
-                is_public,
-                pair,
-            });
+            let calls = CallsOf { caller, pair };
+            callers.entry(service.as_str()).or_default().push(calls);
         }
         Diagnosis {
             history,
@@ -78,16 +74,26 @@ impl<'a> Diagnosis<'a> {
     }
 
     /// Examines a service and, if it suffers, what it calls.
-    pub(super) fn examine(&mut self, mut service: &'a str) {
-        let Some(mut finding) = examine(&self.callers_of(service), self.now) else {
-            return;
-        };
+    pub(super) fn examine(&mut self, service: &'a str) {
+        if !self.cases.contains_key(service)
+            && let Some(finding) = examine(&self.callers_of(service), self.now)
+        {
+            self.follow(service, finding, Vec::new());
+        }
+    }
 
-        // Services may call each other, and a circle has no deepest one.
-        let mut passed = BTreeSet::new();
-        while !self.cases.contains_key(service) {
-            passed.insert(service);
-            let suspect = self.suspect(service, &finding, &passed);
+    /// Makes a case of a service, and of each dependency that explains the one before. None of the
+    /// `cleared` services can be such a dependency.
+    fn follow(
+        &mut self,
+        mut service: &'a str,
+        mut finding: Finding<'a>,
+        mut cleared: Vec<&'a str>,
+    ) {
+        let mut path = Vec::new();
+        loop {
+            path.push(service);
+            let suspect = self.suspect(service, &finding, &cleared);
             let case = Case {
                 finding,
                 next: suspect.as_ref().map(|it| it.service),
@@ -97,8 +103,40 @@ impl<'a> Diagnosis<'a> {
 
             let Some(suspect) = suspect else { return };
             service = suspect.service;
+            if self.cases.contains_key(service) {
+                break;
+            }
             finding = examine(&self.callers_of(service), self.now).unwrap_or(suspect.finding);
         }
+
+        // Services may call each other. The deepest in a circle is the one that adds bad calls,
+        // while the others pass them on.
+        let circle = path.iter().skip_while(|it| **it != service);
+        let added = |service: &str| self.added_harm(service);
+        let origin = circle.max_by(|one, other| added(one).total_cmp(&added(other)));
+        if let Some(&origin) = origin
+            && let Some(case) = self.cases.remove(origin)
+        {
+            cleared.extend(self.cases.keys().filter(|it| self.chain(it).root == origin));
+            self.follow(origin, case.finding, cleared);
+        }
+    }
+
+    /// The bad calls to a service, less those that it has made itself.
+    fn added_harm(&self, service: &str) -> f32 {
+        let case = &self.cases[service];
+        let bad = |pair: &Pair| {
+            let calls = pair.total.sum(&case.finding.span);
+            calls.lost() - calls.expected
+                + calls.unproven
+                + pair.newly_turned_away(&case.finding.span)
+        };
+        let given: f32 = self.callers_of(service).iter().map(|it| bad(it.pair)).sum();
+        given
+            - self
+                .dependencies(service)
+                .map(|(.., pair)| bad(pair))
+                .sum::<f32>()
     }
 
     pub(super) fn chain(&self, service: &'a str) -> Chain<'a> {
@@ -140,17 +178,24 @@ impl<'a> Diagnosis<'a> {
         &self,
         service: &str,
         finding: &Finding<'_>,
-        passed: &BTreeSet<&str>,
+        cleared: &[&str],
     ) -> Option<Suspect<'a>> {
-        if self.is_refused_before_it(service, finding) {
+        // A call that a rule has stopped never depended on anything.
+        const BY_RULES: [&str; 4] = [
+            FailureCount::DENIED,
+            FailureCount::PLAINTEXT,
+            FailureCount::RATE_LIMITED,
+            FailureCount::TOKEN_LACKS,
+        ];
+        if is_mostly(&self.callers_of(service), finding, &BY_RULES) {
             return None;
         }
 
         let suspects = self
             .dependencies(service)
-            .filter(|(_, called, _)| !passed.contains(called))
+            .filter(|(_, called, _)| *called != service && !cleared.contains(called))
             .filter_map(|(caller, called, pair)| Suspect::of(caller, called, pair, finding));
-        suspects.max_by_key(|it| (!it.is_guess, it.finding.harmed() as u64))
+        suspects.max_by_key(|it| (!it.is_guess, it.finding.harmed as u64))
     }
 
     /// The cause to which the failed calls of a service lead, although they are too few for a case.
@@ -160,7 +205,7 @@ impl<'a> Diagnosis<'a> {
         let mut caller = service;
         loop {
             let (_, called, _) = self.dependencies(caller).find(|(_, called, pair)| {
-                !passed.contains(called) && pair.total.sum(&recent).lost() > 0.0
+                !passed.contains(called) && pair.total.sum(&recent).broken > 0.0
             })?;
             if self.cases.contains_key(called) {
                 return Some(self.chain(called).root);
@@ -178,26 +223,6 @@ impl<'a> Diagnosis<'a> {
             .map(|((caller, called), pair)| (caller.as_str(), called.as_str(), &**pair))
             .take_while(move |(caller, ..)| *caller == name)
             .filter(|(caller, called, _)| (self.is_readable)(caller, called))
-    }
-
-    /// Whether most failed calls were stopped by a rule, and so never depended on anything.
-    fn is_refused_before_it(&self, service: &str, finding: &Finding<'_>) -> bool {
-        const BY_RULES: [&str; 4] = [
-            FailureCount::DENIED,
-            FailureCount::PLAINTEXT,
-            FailureCount::RATE_LIMITED,
-            FailureCount::TOKEN_LACKS,
-        ];
-
-        let steps = self
-            .callers_of(service)
-            .into_iter()
-            .flat_map(|calls| &calls.pair.failures);
-        let rows = steps
-            .filter(|(step, _)| finding.span.contains(step))
-            .flat_map(|(_, rows)| rows);
-        let refused = rows.filter(|row| BY_RULES.iter().any(|it| row.cause.starts_with(it)));
-        refused.map(|row| row.calls as f32).sum::<f32>() > finding.harmed() / 2.0
     }
 }
 
@@ -242,46 +267,57 @@ impl<'a> Suspect<'a> {
         share: f32,
     ) -> Option<Suspect<'a>> {
         let present = pair.total.sum(&span);
-        let usual = pair.total.before(effect.episode.since.saturating_sub(1));
-        let explains = |harmed: f32| harmed > 0.0 && harmed >= share * effect.harmed();
-        let is_new =
-            |now: f32, before: f32| now / present.calls > 2.0 * before / usual.calls.max(1.0);
+        let before = pair.total.before(effect.episode.since.saturating_sub(1));
+        let explains = |harmed: f32| harmed > 0.0 && harmed >= share * effect.harmed;
 
-        // A raw connection shows no requests. One that waits may also wait for work, as at a queue.
-        let is_raw = pair.routes.is_empty();
-        let has_fallen_silent =
-            present.silences > 0.0 && usual.timed >= USUAL_CALLS.max(10.0 * usual.silences);
+        // A caller that asks for a route which has never worked is itself at fault.
+        let has_worked = pair.has_worked();
+        let failed = |calls: &Tally| calls.broken + if has_worked { 0.0 } else { calls.unproven };
+        let rate = |calls: &Tally| failed(calls) / calls.calls.max(1.0);
+        let late = present.late - present.expected;
+        let turned_away = pair.newly_turned_away(&span);
+        let is_raw = !pair.has_requests;
 
-        let (symptom, is_guess) = if explains(present.lost()) {
-            (Symptom::Failing, !is_new(present.lost(), usual.lost()))
-        } else if explains(present.hanging) || has_fallen_silent {
-            (Symptom::Hanging, is_raw)
-        } else if explains(present.timed) && is_slower(&present, &usual) {
-            (Symptom::Slow, is_raw || effect.symptom != Symptom::Slow)
-        } else if explains(present.rejected) && is_new(present.rejected, usual.rejected) {
-            (Symptom::Rejected, present.good() > 0.0)
-        } else if is_raw && present.lost() > present.good() {
+        let (symptom, harmed, is_guess) = if explains(failed(&present)) {
+            let is_forbidden = present.failed < failed(&present) / 2.0;
+            let symptom = if is_forbidden {
+                Symptom::Rejected
+            } else {
+                Symptom::Failing
+            };
+            (
+                symptom,
+                failed(&present),
+                rate(&present) <= 2.0 * rate(&before),
+            )
+        } else if explains(present.hanging) || present.silences > 0.0 {
+            (Symptom::Hanging, present.hanging, is_raw)
+        } else if explains(late) {
+            (Symptom::Slow, late, effect.symptom == Symptom::Rejected)
+        } else if explains(present.timed) && explains_delay(&present, &effect.present) {
+            (
+                Symptom::Slow,
+                present.timed,
+                is_raw || effect.symptom != Symptom::Slow,
+            )
+        } else if explains(turned_away) {
+            (Symptom::Rejected, turned_away, present.served > 0.0)
+        } else if is_raw && failed(&present) > present.calls / 2.0 {
             // A pool tries one connection for many requests.
-            (Symptom::Failing, true)
+            (Symptom::Failing, failed(&present), true)
         } else {
             return None;
         };
 
-        let episode = Episode {
-            usual: Usual {
-                tally: usual,
-                steps: 0.0,
-            },
-            ..effect.episode
-        };
         let finding = Finding {
             symptom,
             is_critical: effect.is_critical,
             caller: Some(caller),
             route: None,
-            episode,
+            episode: effect.episode,
             span,
             present,
+            harmed,
         };
         Some(Suspect {
             service,
@@ -289,4 +325,16 @@ impl<'a> Suspect<'a> {
             is_guess,
         })
     }
+}
+
+/// Whether the calls to a dependency take twice their usual time, and have added enough waiting to
+/// explain that of its caller. Many calls can do so although none is late.
+fn explains_delay(dependency: &Tally, effect: &Tally) -> bool {
+    let added_ms = |calls: &Tally| {
+        let (present_ms, usual_ms) = calls.typical_ms();
+        calls.timed * (present_ms - usual_ms)
+    };
+    let (present_ms, usual_ms) = dependency.typical_ms();
+    let needed_ms = added_ms(effect).max(BOUND_MS as f32 * effect.lost());
+    present_ms >= 2.0 * usual_ms && added_ms(dependency) >= EXPLAINED * needed_ms
 }

@@ -169,16 +169,17 @@ fn a_problem_begins_by_its_loudness_holds_and_ends() {
 }
 
 #[test]
-fn the_deepest_readable_service_comes_first_and_a_circle_ends() {
+fn the_deepest_readable_service_comes_first_also_in_a_circle() {
+    // Each call from the edge goes round once, and then fails at `c`.
     let mut world = World::new(1);
-    for (caller, service, failing) in [
-        ("edge", "a", 1.0),
-        ("a", "b", 1.0),
-        ("a", "cache", 0.0),
-        ("b", "c", 1.0),
-        ("c", "a", 1.0),
+    for (caller, service, rate, failing) in [
+        ("edge", "a", 100.0, 1.0),
+        ("a", "b", 200.0, 1.0),
+        ("a", "cache", 100.0, 0.0),
+        ("b", "c", 200.0, 1.0),
+        ("c", "a", 100.0, 1.0),
     ] {
-        world.call(caller, service, &[("GET /", 10.0, failing, 5.0)]);
+        world.call(caller, service, &[("GET /", rate, failing, 5.0)]);
     }
 
     for (hidden, expected) in [
@@ -210,6 +211,36 @@ fn a_process_is_missed_unless_it_stops_is_replaced_or_has_no_leader() {
     world.call("web", "api", &[]);
     assert_eq!(world.missed_after(3, &[]), 0);
     assert_eq!(world.traffic.young_seconds(world.now), Some(15));
+}
+
+#[test]
+fn the_last_edge_with_visitors_is_missed_after_a_regular_stop() {
+    let mut world = World::new(1);
+    let report = |world: &mut World, process: &str, calls: u64, has_stopped: bool| {
+        let life = json!({"Watched": true, "Exit": has_stopped.then(|| json!({"Code": 0}))});
+        let services =
+            Vec::from_iter((calls > 0).then(|| json!({"Service": "web", "Calls": calls})));
+        let summary = json!({"Caller": "edge", "Process": process, "PeriodMs": 5000,
+            "Life": life, "Edge": {}, "Services": services});
+        world.traffic.put(
+            serde_json::from_value(summary).unwrap(),
+            |_| true,
+            world.now,
+        );
+    };
+
+    report(&mut world, "unused", 0, true);
+    assert_eq!(world.missed_after(4, &[]), 0);
+
+    report(&mut world, "a", 10, false);
+    report(&mut world, "b", 10, false);
+    report(&mut world, "a", 0, true);
+    report(&mut world, "b", 0, true);
+    assert!(world.traffic.processes(world.now).is_empty());
+    assert_eq!(world.missed_after(4, &[]), 1);
+
+    report(&mut world, "c", 0, false);
+    assert_eq!(world.missed_after(1, &[]), 0);
 }
 
 #[test]

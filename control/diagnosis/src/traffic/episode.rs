@@ -1,180 +1,183 @@
-//! Finds the time since which a series has been bad, if it still is. Pure.
+//! Finds the times in which calls were worse than their reference allows. Diagnosis, the versions
+//! of a release and its neighbors are all judged by it. Pure.
 //!
-//! An *episode* begins when chance cannot explain its bad calls, and they have lasted. It ends only
-//! after a calm that is far below its threshold, so it does not flap. No state is kept: each look
-//! goes through the whole series again.
+//! An *episode* begins with a step that exceeds its limit, and is *certain* once chance cannot
+//! explain it and it has lasted. It ends only after a calm that is clearly better, so it does not
+//! flap. No state is kept: each look goes through all steps again.
 
-use super::series::{PRESENT, Series, Span, Step, Usual};
-use super::tally::Tally;
+use callboard::good_calls::{CERTAIN, Comparison, LIKELY, Share};
 
-/// The logarithm of the odds against chance that an episode needs.
-const CERTAIN: f32 = 12.0;
-/// An episode ends after a calm of these steps, and twice as many after each relapse...
+use super::series::Step;
+
+/// An episode ends after a calm of these steps, and twice as many after each relapse.
 const CALM_STEPS: Step = 3;
-/// ...in which it would have had so many bad calls.
-const CALM_CALLS: f32 = 20.0;
-/// The calls that the figures of an episode should have.
-const SAMPLE_CALLS: f32 = 20.0;
 
-/// When bad calls are an episode.
-pub(super) struct Threshold {
-    /// Their least share.
-    pub(super) share: f32,
-    /// The share that a healthy series may have in the long run.
-    pub(super) noise: f32,
-    /// The steps from the first bad one to the last.
-    pub(super) lasting: Step,
-    /// From this share on, they need not last.
-    pub(super) loud: Option<f32>,
-}
-
-/// The bad calls among the judged ones.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Sample {
-    pub(super) bad: f32,
-    pub(super) all: f32,
-}
-
-/// When a series is looked at.
+/// When steps are looked at.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
-    pub(super) step: Step,
+pub struct Moment {
+    /// The present step.
+    pub step: Step,
     /// After so many steps without a bad one, an episode is over, however few the calls are.
-    pub(super) patience: Step,
+    pub patience: Step,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Episode {
-    /// Its first bad step, and its last.
-    pub(super) since: Step,
-    pub(super) last: Step,
-    /// What was before it.
-    pub(super) usual: Usual,
+/// A run of bad steps.
+#[derive(Debug, Clone, Copy)]
+pub struct Episode {
+    /// Its first bad step.
+    pub since: Step,
+    /// Its last one.
+    pub last: Step,
+    /// Otherwise it is only a suspicion.
+    pub is_certain: bool,
+    /// Whether the calls have recovered.
+    pub is_over: bool,
+    /// The calls up to its last bad step, and those after it.
+    bad: Comparison,
+    calm: Comparison,
 }
 
-/// Bad steps that are an episode, or may become one.
-#[derive(Default)]
-struct Run {
-    episode: Episode,
-    is_certain: bool,
-    tally: Tally,
-    /// The calls up to the last bad step, and those after it.
-    sample: Sample,
-    calm: Sample,
-}
-
-/// Returns the present episode of a series. `count` tells which calls of a step are bad.
-pub(super) fn find(
-    series: &Series,
-    threshold: &Threshold,
-    now: Moment,
-    count: impl Fn(&Tally, &Usual) -> Sample,
-) -> Option<Episode> {
-    let &(first, _) = series.steps.front()?;
-    let mut usual = series.earlier;
+/// Returns the certain episodes of some steps, oldest first, and then a suspicion that goes on.
+/// `lasting` is the number of bad steps that a certain one needs, so that a hiccup is none.
+#[must_use]
+pub fn episodes(steps: &[(Step, Comparison)], lasting: usize, now: Moment) -> Vec<Episode> {
+    let mut found = Vec::new();
+    let mut present: Option<Episode> = None;
     let mut calm_steps = CALM_STEPS;
-    let mut present: Option<Run> = None;
 
-    for &(step, ref tally) in &series.steps {
-        present.take_if(|run| step > run.episode.last + now.patience);
-        if present.is_none() {
-            usual.steps = series.earlier.steps + (step - first) as f32;
-        }
-
-        let sample = count(tally, &usual);
-        if present.is_none() && sample.share() < threshold.share {
-            usual.tally.add(tally);
+    for (position, &(step, comparison)) in steps.iter().enumerate() {
+        found.extend(present.take_if(|it| step - it.last > now.patience));
+        if present.is_none() && !comparison.is_exceeded() {
             continue;
         }
-        let run = present.get_or_insert_with(|| Run {
-            episode: Episode {
-                since: step,
-                last: step,
-                usual,
-            },
-            ..Run::default()
-        });
-        run.tally.add(tally);
-        run.extend(step, sample, threshold);
 
-        if run.is_certain && run.has_calmed(step, calm_steps) {
-            calm_steps *= 2;
-            present = None;
-        } else if !run.is_certain && run.sample.plus(run.calm).share() < threshold.share {
-            // It was noise, which is a part of what is usual.
-            usual.tally.add(&run.tally);
+        let episode = present.get_or_insert(Episode::beginning(step));
+        episode.calm.add(comparison);
+        if episode.calm.is_exceeded() {
+            episode.extend(&steps[..=position], lasting);
+        } else if episode.has_calmed(step, calm_steps) {
+            if episode.bad.score() >= CERTAIN {
+                calm_steps = calm_steps.saturating_mul(2);
+            }
+            found.extend(present.take());
+        } else if !episode.is_certain && !episode.whole().is_exceeded() {
             present = None;
         }
     }
 
-    let run =
-        present.filter(|run| run.is_certain && now.step <= run.episode.last + now.patience)?;
-    Some(run.episode)
+    found.extend(present.take_if(|it| now.step.saturating_sub(it.last) > now.patience));
+    found.retain(|episode| episode.is_certain);
+    for episode in &mut found {
+        episode.is_over = true;
+    }
+    found.extend(present);
+    found
 }
 
-impl Run {
-    fn extend(&mut self, step: Step, sample: Sample, threshold: &Threshold) {
-        self.calm = self.calm.plus(sample);
-        let share_min = if self.is_certain {
-            threshold.share / 2.0
-        } else {
-            threshold.share
-        };
-        if self.calm.share() < share_min {
-            return;
-        }
-        self.sample = self.sample.plus(std::mem::take(&mut self.calm));
-        self.episode.last = step;
-
-        let is_loud = threshold
-            .loud
-            .is_some_and(|loud| self.sample.share() >= loud);
-        let has_lasted = step - self.episode.since >= threshold.lasting;
-        self.is_certain |= (is_loud || has_lasted) && self.sample.is_beyond(threshold.noise);
-    }
-
-    fn has_calmed(&self, step: Step, calm_steps: Step) -> bool {
-        step - self.episode.last >= calm_steps && self.calm.all * self.sample.share() >= CALM_CALLS
-    }
+/// Returns the episode that goes on, whether certain or not.
+#[must_use]
+pub fn present_episode(
+    steps: &[(Step, Comparison)],
+    lasting: usize,
+    now: Moment,
+) -> Option<Episode> {
+    episodes(steps, lasting, now).pop_if(|it| !it.is_over)
 }
 
 impl Episode {
-    /// The steps that show how bad it is. Its first step still has calls from before it, and counts
-    /// only if the others have too few.
-    pub(super) fn span(&self, series: &Series) -> Span {
-        let mut first = self
-            .last
-            .saturating_sub(PRESENT - 1)
-            .max(self.since + 1)
-            .min(self.last);
-        while first > self.since && series.sum(&(first..=self.last)).calls < SAMPLE_CALLS {
-            first -= 1;
+    fn beginning(step: Step) -> Self {
+        Self {
+            since: step,
+            last: step,
+            is_certain: false,
+            is_over: false,
+            bad: Comparison::default(),
+            calm: Comparison::default(),
         }
-        first..=self.last
+    }
+
+    /// Its calls up to its last bad step.
+    #[must_use]
+    pub fn calls(&self) -> Share {
+        self.bad.calls
+    }
+
+    /// All calls since its beginning.
+    #[must_use]
+    pub fn whole(&self) -> Comparison {
+        let mut whole = self.bad;
+        whole.add(self.calm);
+        whole
+    }
+
+    /// Takes in the steps up to the last of these, which is a bad one.
+    fn extend(&mut self, steps: &[(Step, Comparison)], lasting: usize) {
+        self.bad.add(std::mem::take(&mut self.calm));
+        self.last = steps.last().map_or(self.last, |(step, _)| *step);
+        if self.is_certain || self.bad.score() < CERTAIN {
+            return;
+        }
+
+        // Stray bad calls before or after a hiccup do not make it last.
+        let rate_min = self.bad.calls.rate() / 2.0;
+        let mut telling = steps.iter().filter(|(step, it)| {
+            *step >= self.since && it.is_exceeded() && it.calls.rate() >= rate_min
+        });
+        let first = telling.next().map(|(step, _)| *step);
+        if let Some(first) = first.filter(|_| 1 + telling.count() >= lasting) {
+            self.since = first;
+            self.is_certain = true;
+        }
+    }
+
+    fn has_calmed(&self, step: Step, calm_steps: Step) -> bool {
+        step - self.last >= calm_steps && self.bad.calls.score_above(self.calm.calls) >= LIKELY
     }
 }
 
-impl Sample {
-    pub(super) fn share(self) -> f32 {
-        if self.bad > 0.0 {
-            (self.bad / self.all).min(1.0)
-        } else {
-            0.0
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each digit is a step with so many tens of bad calls among 100. Returns each episode's steps.
+    fn found(bad: &str) -> String {
+        let steps: Vec<_> = (0..)
+            .zip(bad.bytes())
+            .map(|(step, digit)| {
+                let calls = Share::new(10 * (digit - b'0'), 100);
+                (step, Comparison::new(calls, 0.0, 0.01))
+            })
+            .collect();
+        let now = Moment {
+            step: steps.len() as Step - 1,
+            patience: 12,
+        };
+
+        let texts = episodes(&steps, 3, now).into_iter().map(|it| {
+            let state = match (it.is_over, it.is_certain) {
+                (true, _) => "over",
+                (false, true) => "certain",
+                (false, false) => "suspected",
+            };
+            format!("{}-{} {state}", it.since, it.last)
+        });
+        texts.collect::<Vec<_>>().join(", ")
     }
 
-    fn plus(self, other: Sample) -> Sample {
-        Sample {
-            bad: self.bad + other.bad,
-            all: self.all + other.all,
+    #[test]
+    fn an_episode_must_last_and_ends_after_a_calm_that_grows() {
+        for (bad, expected) in [
+            ("0000", ""),
+            ("099", "1-2 suspected"),
+            ("099000", ""),
+            ("01991", "1-4 suspected"),
+            ("01999", "2-4 certain"),
+            ("99900", "0-2 certain"),
+            ("999000", "0-2 over"),
+            ("999000999000", "0-2 over, 6-8 certain"),
+            ("90009000090009", "4-13 certain"),
+        ] {
+            assert_eq!(found(bad), expected, "{bad}");
         }
-    }
-
-    /// Whether chance cannot explain the bad calls, if their true share is `noise`. The score is the
-    /// logarithm of the likelihood ratio of two binomial distributions.
-    pub(super) fn is_beyond(self, noise: f32) -> bool {
-        let share = self.share();
-        let term = |seen: f32, expected: f32| seen * (seen.max(f32::MIN_POSITIVE) / expected).ln();
-        share > noise && self.all * (term(share, noise) + term(1.0 - share, 1.0 - noise)) >= CERTAIN
     }
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use callboard_proto::api::traffic::FailureCount;
 
 use super::diagnosis::Diagnosis;
-use super::problem::{CallProblem, Trouble, failures};
+use super::flood;
+use super::problem::{CallProblem, ChangeKind, PrecedingChange, Trouble, failures};
 use super::rows::shown_name;
 use super::series::{STEP_S, Step};
 use super::symptom::{Finding, Symptom};
@@ -28,13 +29,16 @@ pub(super) fn trouble(finding: &Finding<'_>, now: Step) -> Trouble {
         Symptom::Hanging => format!("calls{which} get no response"),
         Symptom::Rejected => format!(
             "calls{which} are rejected ({:.0} of {:.0})",
-            present.rejected, present.calls
+            present.turned_away, present.calls
         ),
-        Symptom::Slow => format!(
-            "calls{which} take {:.0} ms instead of {:.1} ms",
-            present.typical_ms().unwrap_or_default(),
-            finding.episode.usual.tally.typical_ms().unwrap_or_default()
+        Symptom::Slow if finding.harmed < present.timed / 2.0 => format!(
+            "some calls{which} take far longer than usual ({:.0} of {:.0})",
+            present.late, present.calls
         ),
+        Symptom::Slow => {
+            let (present_ms, usual_ms) = present.typical_ms();
+            format!("calls{which} take {present_ms:.0} ms instead of {usual_ms:.1} ms")
+        }
     };
     let calm = now.saturating_sub(finding.episode.last);
     if calm >= PAST_AFTER {
@@ -55,6 +59,16 @@ pub(super) fn add_history(problem: &mut CallProblem, diagnosis: &Diagnosis<'_>, 
         .map(|case| &case.finding);
     let seconds_since = |step: Step| u64::from(now.saturating_sub(step) * STEP_S);
     problem.age_seconds = finding.map(|it| seconds_since(it.episode.since));
+
+    let flood = finding.and_then(|it| flood::find(diagnosis, &problem.service, it));
+    problem.preceded_by = flood.map(|flood| {
+        let caller = shown_name(flood.caller);
+        let text = format!(
+            "a rise of the calls from {caller}, from {:.1} to {:.1} a second",
+            flood.before, flood.present
+        );
+        PrecedingChange::new(ChangeKind::Calls, caller, text)
+    });
 
     let mut rows: Vec<&FailureCount> = Vec::new();
     for calls in diagnosis.callers_of(&problem.service) {

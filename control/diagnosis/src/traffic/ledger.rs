@@ -474,14 +474,17 @@ fn keep_only(calls: &mut ServiceCalls, served: Credit, left: Credit) {
             &mut route.forbidden,
             &mut route.not_found,
             &mut route.invalid,
+            &mut route.redirected,
         ] {
             of_calls(count);
         }
-        for (_, count) in &mut route.latencies {
+        for (_, count) in route.latencies.iter_mut().chain(&mut route.bad_latencies) {
             *count = scaled((*count).into(), left.calls, served.calls) as u32;
         }
         of_failed(&mut route.errors);
         of_failed(&mut route.unanswered);
+        of_failed(&mut route.cancelled);
+        route.usual.take_if(|_| left.calls < served.calls);
         for count in &mut route.durations {
             of_calls(count);
         }

@@ -11,9 +11,9 @@
 //! | --- | --- |
 //! | A summary arrives | `validate` and `arrival`, then `collector`; `refusals` if its token may not report |
 //! | Calls that both sides report are counted once | `ledger` |
-//! | It is kept | `table` (the last one), `history` with its `series`, `timeline`, `samples`, `processes` |
+//! | It is kept | `table` (the last one), `history` with a `series` for each `pair`, `timeline`, `samples`, `processes` |
 //! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
-//! | It is judged for operators | `symptom` finds an `episode` by `thresholds`, `diagnosis` its cause; `explain` and `problem` tell it |
+//! | It is judged for operators | `symptom` finds an `episode`, `diagnosis` and `flood` its cause; `explain` and `problem` tell it |
 //! | It is judged for callers | `verdict` |
 //! | A release asks | `neighborhood` |
 
@@ -30,10 +30,11 @@ mod diagnosis_tests;
 mod edges;
 mod episode;
 mod explain;
-mod histogram;
+mod flood;
 mod history;
 mod ledger;
 mod neighborhood;
+mod pair;
 mod problem;
 mod processes;
 mod refusals;
@@ -48,7 +49,6 @@ mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
-pub mod thresholds;
 mod timeline;
 mod timeline_report;
 mod validate;
@@ -58,15 +58,17 @@ pub use arrival::name_statuses;
 pub use clocks::ReportedClock;
 pub use collector::Traffic;
 pub use edges::ReportedEdge;
-pub use neighborhood::{Flow, FlowName, Outcomes, Relation};
-pub use problem::{CallProblem, PrecedingChange, cause_words};
+pub use episode::{Episode, Moment, episodes, present_episode};
+pub use neighborhood::{Flow, FlowName, FlowStep, Relation};
+pub use problem::{CallProblem, ChangeKind, PrecedingChange, cause_words};
 pub use processes::{ServiceCrashes, WatchedProcess};
 pub use refusals::RefusedReporter;
 pub use report::{Selection, TrafficReport, report};
 pub use routes::RouteFigures;
 pub use samples::{CallSelection, SampledCall, SampledCalls, ServiceSamples};
+pub use series::Step;
 pub use sums::{ConnectionFigures, Figures};
-pub use symptom::Symptom;
+pub use symptom::{LASTING, Symptom};
 pub use table::TrafficTable;
 pub use timeline::Window;
 pub use timeline_report::TimelineReport;

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use callboard::good_calls::{Comparison, Share};
 use callboard_proto::ports;
 
-use super::history::{History, Pair};
+use super::history::History;
+use super::pair::{Pair, Route, is_named_route};
 use super::rows::OUTSIDE;
-use super::series::{STEP_S, Series};
+use super::series::{STEP_S, Series, Step};
+use super::symptom::Symptom;
 use super::table::TrafficTable;
 use super::tally::Tally;
 
@@ -38,6 +41,8 @@ pub struct FlowName {
     pub service: String,
     /// None for all routes.
     pub route: Option<String>,
+    /// Which of the calls are the bad ones.
+    pub symptom: Symptom,
 }
 
 /// The calls to one service or one of its routes, over time.
@@ -45,50 +50,23 @@ pub struct FlowName {
 pub struct Flow {
     /// Which calls these are.
     pub name: FlowName,
-    /// The last five minutes, oldest first. Each step has the time from which its reports arrived.
-    pub steps: Vec<(Instant, Outcomes)>,
-    /// A fading memory of the time before.
-    pub earlier: Outcomes,
+    /// The last five minutes, oldest first.
+    pub steps: Vec<FlowStep>,
 }
 
-/// Numbers of calls.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Outcomes {
-    /// Those that have ended.
-    pub calls: f64,
-    /// Those that have certainly failed.
-    pub failed: f64,
-    /// Those with a status of 4xx.
-    pub rejected: f64,
-    /// Those that began in a period in which none ended. Not part of `calls`.
-    pub hanging: f64,
-    /// The good responses.
-    pub timed: f64,
-    /// The sum of the logarithms of their milliseconds.
-    pub logarithms: f64,
-}
-
-impl Outcomes {
-    fn of(tally: &Tally) -> Self {
-        Self {
-            calls: (tally.calls - tally.repeated).into(),
-            failed: (tally.lost() - tally.doubtful).max(0.0).into(),
-            rejected: tally.rejected.into(),
-            hanging: tally.hanging.into(),
-            timed: tally.timed.into(),
-            logarithms: tally.logarithms.into(),
-        }
-    }
-
-    /// Adds other calls.
-    pub fn add(&mut self, other: &Self) {
-        self.calls += other.calls;
-        self.failed += other.failed;
-        self.rejected += other.rejected;
-        self.hanging += other.hanging;
-        self.timed += other.timed;
-        self.logarithms += other.logarithms;
-    }
+/// The calls of a flow in one step of the history.
+#[derive(Debug, Clone, Copy)]
+pub struct FlowStep {
+    /// The number of the step.
+    pub number: Step,
+    /// The time from which its reports arrived.
+    pub began: Instant,
+    /// The calls beside what is usual, without any tolerance.
+    pub comparison: Comparison,
+    /// Further failures, which do not count because their routes have never worked.
+    pub uncounted: f64,
+    /// The sum of the logarithms of the factors by which the responses were slower than usual.
+    pub slowdown: f64,
 }
 
 impl TrafficTable {
@@ -102,24 +80,44 @@ impl TrafficTable {
         let mut flows = Vec::new();
         let mut routes_left = ROUTE_FLOWS_MAX;
         for ((relation, called), pairs) in related_pairs(&self.history, service) {
-            let mut by_route = BTreeMap::<Option<&String>, Vec<&Series>>::new();
-            for pair in pairs {
-                by_route.entry(None).or_default().push(&pair.total);
-                for (route, series) in pair.routes.iter().filter(|(route, _)| !route.is_empty()) {
-                    by_route.entry(Some(route)).or_default().push(series);
-                }
+            let mut by_route = BTreeMap::<&String, Vec<&Route>>::new();
+            for (name, route) in pairs.iter().flat_map(|pair| &pair.routes) {
+                by_route.entry(name).or_default().push(route);
             }
+            let named = by_route
+                .into_iter()
+                .filter(|(name, _)| is_named_route(name));
+            let named: Vec<_> = named.take(routes_left).collect();
+            routes_left -= named.len();
 
-            // The flow of all routes comes first, and is always kept.
-            let routes = routes_left.min(by_route.len() - 1);
-            routes_left -= routes;
-            for (route, series) in by_route.into_iter().take(1 + routes) {
-                let name = FlowName {
-                    relation,
-                    service: called.to_owned(),
-                    route: route.cloned(),
-                };
-                flows.push(flow(name, &series, origin));
+            let name = |route: Option<&String>, symptom| FlowName {
+                relation,
+                service: called.to_owned(),
+                route: route.cloned(),
+                symptom,
+            };
+            // A version is at fault for its own calls even if they have never worked, and a service
+            // that never has fails plainly. The failed calls of a stranger are no loss.
+            let with_unproven = relation == Relation::OwnCalls || !self.history.has_worked(called);
+            let failures = |_, calls: &Tally| failures(calls, with_unproven);
+            let whole = Series::joined(pairs.iter().map(|pair| &pair.total));
+            flows.push(flow(name(None, Symptom::Failing), &whole, origin, failures));
+
+            for (route, parts) in named {
+                let series = Series::joined(parts.iter().map(|part| &part.series));
+                let name = |symptom| name(Some(route), symptom);
+                flows.push(flow(name(Symptom::Failing), &series, origin, failures));
+
+                let replaced = replaced(&parts);
+                let of_step =
+                    |step, _: &Tally| (replaced.get(&step).copied().unwrap_or_default(), 0.0);
+                flows.push(flow(name(Symptom::Rejected), &series, origin, of_step));
+
+                // A version may ask for other things, which take their own time.
+                if relation != Relation::OwnCalls {
+                    let late = |_, calls: &Tally| (calls.compare(calls.late, 0.0), 0.0);
+                    flows.push(flow(name(Symptom::Slow), &series, origin, late));
+                }
             }
         }
         flows
@@ -165,20 +163,41 @@ fn related_pairs<'a>(
     related
 }
 
-fn flow(name: FlowName, series: &[&Series], origin: Instant) -> Flow {
-    let mut earlier = Outcomes::default();
-    for one in series {
-        earlier.add(&Outcomes::of(&one.earlier.tally));
-    }
-
-    let step_length = Duration::from_secs(STEP_S.into());
-    let joined = Series::joined(series.iter().copied());
-    let steps = joined.steps.iter();
+/// `compare` also returns the uncounted failures.
+fn flow(
+    name: FlowName,
+    series: &Series,
+    origin: Instant,
+    compare: impl Fn(Step, &Tally) -> (Comparison, f32),
+) -> Flow {
+    let steps = series.steps.iter().map(|(number, calls)| {
+        let (comparison, uncounted) = compare(*number, calls);
+        FlowStep {
+            number: *number,
+            began: origin + Duration::from_secs((STEP_S * number).into()),
+            comparison,
+            uncounted: uncounted.into(),
+            slowdown: calls.slowdown.into(),
+        }
+    });
     Flow {
+        steps: steps.collect(),
         name,
-        steps: steps
-            .map(|(step, tally)| (origin + step_length * *step, Outcomes::of(tally)))
-            .collect(),
-        earlier,
     }
+}
+
+fn failures(calls: &Tally, with_unproven: bool) -> (Comparison, f32) {
+    let unproven = if with_unproven { calls.unproven } else { 0.0 };
+    let failed = calls.broken - calls.doubtful + calls.hanging;
+    let share = Share::new(failed + unproven, calls.wanted + unproven);
+    (Comparison::at_most(share, 0.0), calls.unproven - unproven)
+}
+
+/// Adds up [`Route::replaced`] of several callers.
+fn replaced(routes: &[&Route]) -> BTreeMap<Step, Comparison> {
+    let mut steps = BTreeMap::<Step, Comparison>::new();
+    for (step, comparison) in routes.iter().flat_map(|route| route.replaced()) {
+        steps.entry(step).or_default().add(comparison);
+    }
+    steps
 }

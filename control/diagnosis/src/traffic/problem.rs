@@ -5,18 +5,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use callboard::good_calls::{CERTAIN, Comparison, Share, TOLERANCE};
 use callboard_proto::api::traffic::{EjectionCause, FailureCount};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
-use super::episode::Sample;
 use super::symptom::Symptom;
 
-/// The share of failures at which an instance is named although it is not ejected...
-const INSTANCE_SHARE: f32 = 0.25;
-/// ...if chance cannot explain them at this share.
-const INSTANCE_NOISE: f32 = 0.005;
+/// The share of bad calls at which an instance is a problem although its service has none.
+const INSTANCE_SHARE: f64 = 0.25;
 /// The maximum number of instances in a problem.
 const INSTANCES_MAX: usize = 10;
 /// The maximum number of names in a sentence.
@@ -42,7 +40,7 @@ pub struct CallProblem {
     /// The failed calls by cause and route, the most frequent first; at most 12 rows.
     #[serde(default)]
     pub causes: Vec<FailureCount>,
-    /// Whether an instance has served all its calls.
+    /// Whether other instances serve the calls well.
     #[serde(default)]
     pub has_healthy_instance: bool,
     /// How calls suffer; null if only an instance stands out.
@@ -64,14 +62,50 @@ pub struct CallProblem {
     pub called_for_s: u64,
 }
 
-/// A deployment, or a change of a config entry.
+/// A deployment, a change of a config entry, a stop, or a rise of calls.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct PrecedingChange {
     /// Such as `the deployment of version 2`.
     pub text: String,
-    /// The kind of the config entry; null for a deployment.
+    /// The kind of the config entry; null for any other change.
     pub entry_kind: Option<String>,
+    /// What has changed.
+    #[serde(default)]
+    pub kind: ChangeKind,
+    /// The instance with its node, the kind of the config entry, or the caller.
+    #[serde(default)]
+    pub subject: String,
+}
+
+/// What has changed before a problem.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "PrecedingChangeKind")]
+pub enum ChangeKind {
+    /// A config entry of the service was written.
+    Rule,
+    /// Its last instance was deregistered.
+    Stop,
+    /// A caller makes far more calls.
+    Calls,
+    /// An instance of another version was registered.
+    #[default]
+    #[serde(other)]
+    Deployment,
+}
+
+impl PrecedingChange {
+    /// `text` follows the words "it began after".
+    #[must_use]
+    pub fn new(kind: ChangeKind, subject: &str, text: String) -> Self {
+        Self {
+            text,
+            entry_kind: (kind == ChangeKind::Rule).then(|| subject.to_owned()),
+            kind,
+            subject: subject.to_owned(),
+        }
+    }
 }
 
 /// How a service as a whole suffers.
@@ -94,13 +128,22 @@ pub struct FailingInstance {
     pub(crate) text: String,
 }
 
-/// The calls to an instance in the last summaries.
+/// The recent calls to an instance.
 pub(super) struct InstanceCalls<'a> {
     pub(super) id: &'a str,
     pub(super) node: &'a str,
     pub(super) counts: Counts,
+    /// Its successes in the periods in which it was slower than any route allows.
+    pub(super) late: u64,
     /// The callers that have ejected it.
     pub(super) ejections: BTreeSet<(&'a str, EjectionCause)>,
+}
+
+impl InstanceCalls<'_> {
+    fn share(&self) -> Share {
+        let bad = self.counts.failed.saturating_add(self.late);
+        Share::new(bad as f64, self.counts.calls() as f64)
+    }
 }
 
 impl CallProblem {
@@ -184,27 +227,55 @@ pub(super) fn describe_problem(
     instances: &[InstanceCalls<'_>],
     may_read_node: impl Fn(&str) -> bool,
 ) -> Option<CallProblem> {
+    let called: Vec<_> = instances
+        .iter()
+        .filter(|at| at.counts.calls() > 0)
+        .collect();
+    let mut all = Share::default();
+    for at in &called {
+        all.add(at.share());
+    }
+    let others =
+        |at: &InstanceCalls<'_>| Share::new(all.bad - at.share().bad, all.all - at.share().all);
+
     // Failures that are spread *alike* over the instances point to something that they share.
     let is_failing = trouble
         .as_ref()
         .is_some_and(|it| it.symptom == Symptom::Failing);
-    let called: Vec<Counts> = instances
+    let differ = called
         .iter()
-        .map(|at| at.counts)
-        .filter(|counts| counts.calls() > 0)
-        .collect();
-    let alike = is_failing && fail_alike(&called);
+        .any(|at| is_worse(at.share(), others(at)) || is_worse(others(at), at.share()));
+    let with_failure = called.iter().filter(|at| at.counts.failed > 0).count();
+    let alike = is_failing && !differ && called.len() > 1 && 2 * with_failure > called.len();
 
     // If the failures of the service belong to no particular instance, each one with a failure is
     // named. Otherwise only those that stand out are.
-    let stands_out = |at: &InstanceCalls<'_>| !at.ejections.is_empty() || fails_often(at.counts);
-    let any_failure_counts = alike || (is_failing && !instances.iter().any(stands_out));
+    let is_outlier = |at: &InstanceCalls<'_>| {
+        let is_large = trouble.is_some() || at.share().rate() >= INSTANCE_SHARE;
+        is_large && is_worse(at.share(), others(at))
+    };
+    let any_failure_counts = is_failing && !instances.iter().any(is_outlier);
     let mut failing: Vec<_> = instances
         .iter()
-        .filter(|at| stands_out(at) || (any_failure_counts && at.counts.failed > 0))
+        .filter(|at| {
+            let has_failures = any_failure_counts && at.counts.failed > 0;
+            !at.ejections.is_empty() || has_failures || is_outlier(at)
+        })
         .collect();
-    // The list is cut below, so the worst come first: ejected ones, then by their failures.
-    failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
+    // The list is cut below, so the worst come first.
+    failing.sort_by_key(|at| {
+        (
+            !is_outlier(at),
+            at.ejections.is_empty(),
+            Reverse(at.counts.failed),
+        )
+    });
+
+    // While a service suffers, callers also eject sound instances by chance.
+    let has_healthy_instance = match trouble {
+        Some(_) => differ,
+        None => with_failure < called.len(),
+    };
 
     let text = match &trouble {
         Some(Trouble { text, .. }) if alike => {
@@ -227,7 +298,7 @@ pub(super) fn describe_problem(
         alike,
         omitted: failing.len() - instances.len(),
         instances,
-        has_healthy_instance: called.iter().any(|counts| counts.failed == 0),
+        has_healthy_instance,
         ..CallProblem::default()
     })
 }
@@ -255,28 +326,9 @@ pub fn cause_words(cause: EjectionCause) -> &'static str {
     }
 }
 
-fn fails_often(instance: Counts) -> bool {
-    let sample = Sample {
-        bad: instance.failed as f32,
-        all: instance.calls() as f32,
-    };
-    sample.share() >= INSTANCE_SHARE && sample.is_beyond(INSTANCE_NOISE)
-}
-
-/// Whether most instances had a failure, and each had between half and twice the failures that its
-/// number of calls would explain. A difference of two calls counts as noise.
-fn fail_alike(called: &[Counts]) -> bool {
-    let mut all = Counts::default();
-    for counts in called {
-        all.add(*counts);
-    }
-
-    let has_its_part = |counts: &Counts| {
-        let expected = counts.calls() as f64 * all.failed_share();
-        (expected / 2.0 - 2.0..=expected * 2.0 + 2.0).contains(&(counts.failed as f64))
-    };
-    let with_failure = called.iter().filter(|counts| counts.failed > 0).count();
-    called.len() > 1 && with_failure * 2 > called.len() && called.iter().all(has_its_part)
+fn is_worse(calls: Share, reference: Share) -> bool {
+    let comparison = Comparison::new(calls, reference.rate(), TOLERANCE);
+    reference.all > 0.0 && comparison.known_from(reference.all).score() >= CERTAIN
 }
 
 /// `which` narrows the calls, as in ` on GET /`.
@@ -309,6 +361,14 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
             counts.failed,
             counts.calls(),
             unanswered(counts)
+        ));
+    }
+
+    if instance.late > 0 {
+        parts.push(format!(
+            "{} of {} calls were slow",
+            instance.late,
+            counts.calls()
         ));
     }
 

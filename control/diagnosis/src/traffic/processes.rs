@@ -38,6 +38,10 @@ struct Watched {
     due: Instant,
     /// Whether it has taken the place of one that is gone.
     is_successor: bool,
+    /// When it last reported calls.
+    called: Option<Instant>,
+    /// Whether it is the last edge of its name, and was stopped while it had visitors.
+    is_stopped: bool,
 }
 
 #[derive(Debug)]
@@ -58,8 +62,11 @@ pub struct WatchedProcess {
     pub host: String,
     /// False for a worker.
     pub edge: bool,
-    /// The time since its last summary, if it has vanished without a regular stop.
+    /// The time since its last summary, if it is missed.
     pub missing_seconds: Option<u64>,
+    /// Whether it is missed after a regular stop, as the last edge of its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
 }
 
 /// The crashes of the applications of a service in the last ten minutes.
@@ -123,11 +130,21 @@ impl Processes {
         // A worker that crashes after a long run is expected back. A failed job is not.
         let is_expected =
             life.exit.is_none() || (crash.is_some() && now >= first_seen + STEADY_AFTER);
+        let has_calls = !summary.services.is_empty();
+        let called = has_calls
+            .then_some(now)
+            .or(known.as_ref().and_then(|it| it.called));
+        let is_stopped = !is_expected
+            && summary.edge.is_some()
+            && called.is_some_and(|at| now < at + CRASH_KEPT)
+            && self.of(&summary.caller).all(|(_, it)| now > it.due);
+
+        self.forget_stopped(&summary.caller);
         let mut is_successor = known.is_some_and(|it| it.is_successor);
         is_successor =
             is_successor || self.replace_one(&summary.caller, &life.host, first_seen, now);
 
-        if life.watched && is_expected && self.watched.len() < PROCESSES_MAX {
+        if life.watched && (is_expected || is_stopped) && self.watched.len() < PROCESSES_MAX {
             let watched = Watched {
                 host: life.host.clone(),
                 is_edge: summary.edge.is_some(),
@@ -135,8 +152,17 @@ impl Processes {
                 last_seen: now,
                 due: now + 2 * interval,
                 is_successor,
+                called,
+                is_stopped,
             };
             self.watched.insert(key, watched);
+        }
+    }
+
+    fn forget_stopped(&mut self, service: &str) {
+        let stopped = self.of(service).find(|(_, it)| it.is_stopped);
+        if let Some(key) = stopped.map(|(key, _)| key.clone()) {
+            self.watched.remove(&key);
         }
     }
 
@@ -192,11 +218,13 @@ impl Processes {
         let rows = self
             .watched
             .iter()
+            .filter(|(_, it)| !it.is_stopped || now > it.due)
             .map(|((service, _), it)| WatchedProcess {
                 service: service.clone(),
                 host: it.host.clone(),
                 edge: it.is_edge,
                 missing_seconds: (now > it.due).then(|| (now - it.last_seen).as_secs()),
+                stopped: it.is_stopped,
             });
         rows.collect()
     }
@@ -222,7 +250,7 @@ impl Processes {
             let steady = STEADY_AFTER.min(now - first.at);
             let has_worker = self
                 .of(service)
-                .any(|(_, it)| now <= it.due && now >= it.first_seen + steady);
+                .any(|(_, it)| !it.is_stopped && now <= it.due && now >= it.first_seen + steady);
             let down = !has_worker && !stays_up(service, steady);
             let goes_on = now < last.at + LOOP_OVER_AFTER.max(2 * gap);
             rows.push(ServiceCrashes {

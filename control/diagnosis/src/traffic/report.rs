@@ -207,6 +207,7 @@ impl TrafficReport {
             id: &row.id,
             node: &row.node,
             counts: counts(row.rate, row.error_share),
+            late: 0,
             ejections: row
                 .ejections
                 .iter()
@@ -303,15 +304,11 @@ fn new_diagnosis<'a>(
     is_readable: &'a dyn Fn(&str, &str) -> bool,
     now: Instant,
 ) -> Diagnosis<'a> {
-    let summaries = table.summaries.values().map(|stored| &stored.summary);
-    let edges = summaries
-        .filter(|it| it.edge.is_some())
-        .map(|it| it.caller.as_str());
     let moment = Moment {
         step: table.history.step_at(now),
         patience: PATIENCE_S.max(2 * table.interval_ms() / 1000) / STEP_S,
     };
-    Diagnosis::new(&table.history, &edges.collect(), is_readable, moment)
+    Diagnosis::new(&table.history, is_readable, moment)
 }
 
 /// The sums of a report by service.
@@ -389,11 +386,11 @@ fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Ve
 
 /// Adds the statistics of the calls to each service, and the problems that they show, to a report.
 /// A selected service also gets the statistics of its instances and routes.
-fn add_services(
+fn add_services<'a>(
     report: &mut TrafficReport,
-    services: &ServiceSums<'_>,
+    services: &ServiceSums<'a>,
     selection: Selection<'_>,
-    diagnosis: &Diagnosis<'_>,
+    diagnosis: &Diagnosis<'a>,
     may_read_node: &impl Fn(&str) -> bool,
     is_out_of_use: impl Fn(&str, &str) -> bool,
 ) {
@@ -407,25 +404,32 @@ fn add_services(
         report.services.push(figures);
 
         // The sums by instance are needed only to show them, or to find a problem.
-        let may_have_problem = finding.is_some()
-            || service.all.rates.counts.failed > 0
-            || !service.all.ejected.is_empty();
+        let may_have_problem =
+            finding.is_some() || service.all.has_failure || !service.all.ejected.is_empty();
         if selection.service.is_none() && !may_have_problem {
             continue;
         }
 
         if let Some(routes) = &mut report.routes
-            && service.all.rates.calls > 0.0
+            && service.all.rate > 0.0
         {
             let rate_per_call =
-                service.all.rates.calls / f64::from(service.all.recent.tally.calls.max(1.0));
+                service.all.rate / f64::from(service.all.recent.tally.calls.max(1.0));
             routes.extend(routes::figures(
                 &diagnosis.callers_of(name),
                 &diagnosis.span(name),
                 rate_per_call,
             ));
         }
-        let endpoints = service.endpoints(&mut report.incomplete);
+        let mut endpoints = service.endpoints(&mut report.incomplete);
+        let span = diagnosis.span(name);
+        for calls in diagnosis.callers_of(name) {
+            for ((id, node), series) in &calls.pair.instances {
+                if let Some(sum) = endpoints.get_mut(&(id.as_str(), node.as_str())) {
+                    sum.add_series(series, &span);
+                }
+            }
+        }
         if selection.service.is_some() {
             let readable = endpoints
                 .iter()
@@ -439,19 +443,19 @@ fn add_services(
         // The ejection of an instance that the registry keeps from its callers is no problem: it
         // lasts only because the instance gets no call that could end it.
         let instances = endpoints.iter().map(|(&(id, node), sum)| {
-            let ejections = sum
-                .ejections
-                .keys()
-                .filter(|_| !is_out_of_use(node, id))
-                .copied()
-                .collect();
+            let mut ejections = sum.telling_ejections();
+            ejections.retain(|_| !is_out_of_use(node, id));
             InstanceCalls {
                 id,
                 node,
-                counts: sum.rates.counts,
+                counts: sum.recent.tally.counts(),
+                late: sum.recent.tally.late as u64,
                 ejections,
             }
         });
+        if !may_have_problem {
+            continue;
+        }
         let trouble = finding.map(|it| explain::trouble(it, diagnosis.now.step));
         problems.extend(describe_problem(
             name,

@@ -42,8 +42,11 @@ pub(super) fn figures(
     rate_per_call: f64,
 ) -> Vec<RouteFigures> {
     let mut sums = BTreeMap::<&str, Recent>::new();
-    for (route, series) in callers.iter().flat_map(|calls| &calls.pair.routes) {
-        sums.entry(route).or_default().add_series(series, span);
+    let pairs = callers.iter().filter(|calls| calls.pair.has_requests);
+    for (name, route) in pairs.flat_map(|calls| &calls.pair.routes) {
+        sums.entry(name)
+            .or_default()
+            .add_series(&route.series, span);
     }
 
     // The routes with the most failures keep their rows, and then those with the longest wait in all.

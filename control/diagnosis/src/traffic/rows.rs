@@ -60,6 +60,12 @@ pub(super) fn sample_size(sample: &CallSample) -> usize {
     size_of::<CallSample>() + sample.id.len() + sample.node.len() + 2 * FAILURE_TEXT_MAX
 }
 
+fn route_size(row: &RouteCalls) -> usize {
+    let usual = row.usual.as_ref().map_or(0, |it| it.latencies.len());
+    let buckets = row.latencies.len() + row.bad_latencies.len() + usual;
+    row.route.len() + buckets * size_of::<(u8, u32)>()
+}
+
 fn contents_size(calls: &ServiceCalls) -> usize {
     const FAILURE_SIZE: usize = size_of::<FailureCount>() + 2 * FAILURE_TEXT_MAX;
     let of_endpoints: usize = calls
@@ -73,10 +79,6 @@ fn contents_size(calls: &ServiceCalls) -> usize {
         + calls.endpoints.capacity() * size_of::<EndpointCalls>()
         + of_endpoints
         + calls.routes.capacity() * size_of::<RouteCalls>()
-        + calls
-            .routes
-            .iter()
-            .map(|row| row.route.len() + size_of_val(&row.latencies[..]))
-            .sum::<usize>()
+        + calls.routes.iter().map(route_size).sum::<usize>()
         + calls.samples.iter().map(sample_size).sum::<usize>()
 }

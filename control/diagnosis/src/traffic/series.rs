@@ -1,13 +1,14 @@
-//! The calls of one scope, step by step, with a fading memory of the time before.
+//! The calls of one scope, step by step.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use super::histogram::Histogram;
+use callboard::good_calls::Histogram;
+
 use super::tally::Tally;
 
 /// The number of a step of the history.
-pub(super) type Step = u32;
+pub type Step = u32;
 /// The steps that figures add up.
 pub(super) type Span = RangeInclusive<Step>;
 
@@ -15,27 +16,13 @@ pub(super) type Span = RangeInclusive<Step>;
 pub(super) const STEP_S: u32 = 5;
 /// The steps that make the present.
 pub(super) const PRESENT: Step = 6;
-/// The steps after which a call counts only a third: half an hour.
-const MEMORY: f32 = 360.0;
-/// The weight of a bad step in the memory, so that an incident takes hours to become usual.
-const BAD_STEP_WEIGHT: f32 = 0.05;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Series {
     /// The steps that have a report, oldest first.
     pub(super) steps: VecDeque<(Step, Tally)>,
-    /// What was before the first of them.
-    pub(super) earlier: Usual,
     /// Only of the last steps.
     latencies: VecDeque<(Step, Histogram)>,
-}
-
-/// The calls with which the present is compared.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Usual {
-    pub(super) tally: Tally,
-    /// Their time, with the steps that had no call.
-    pub(super) steps: f32,
 }
 
 /// The calls of a span, as figures need them.
@@ -62,7 +49,7 @@ pub(super) fn newest<T: Default>(
 
 impl Series {
     /// Adds calls, and returns the histogram for their durations.
-    pub(super) fn add(&mut self, step: Step, tally: &Tally) -> &mut Histogram {
+    pub(super) fn add_timed(&mut self, step: Step, tally: &Tally) -> &mut Histogram {
         newest(&mut self.steps, step, Step::MAX).add(tally);
         newest(&mut self.latencies, step, PRESENT)
     }
@@ -79,13 +66,9 @@ impl Series {
         }
     }
 
-    /// Moves the steps before `first` into the memory. Returns whether any is left.
+    /// Forgets the steps before `first`. Returns whether any is left.
     pub(super) fn keep_from(&mut self, first: Step) -> bool {
-        while let Some(&(step, tally)) = self.steps.front().filter(|(step, _)| *step < first) {
-            self.steps.pop_front();
-            let passed = self.steps.front().map_or(1, |(next, _)| next - step) as f32;
-            self.earlier.remember(&tally, passed);
-        }
+        self.steps.retain(|(step, _)| *step >= first);
         if self.steps.capacity() > 2 * self.steps.len() {
             self.steps.shrink_to_fit();
         }
@@ -110,13 +93,9 @@ impl Series {
         sum
     }
 
-    /// All that is known from before a step.
     pub(super) fn before(&self, end: Step) -> Tally {
-        let mut sum = self.earlier.tally;
-        for (_, tally) in self.steps.iter().take_while(|(step, _)| *step < end) {
-            sum.add(tally);
-        }
-        sum
+        let last = end.checked_sub(1);
+        last.map_or_else(Tally::default, |last| self.sum(&(0..=last)))
     }
 
     pub(super) fn size(&self) -> usize {
@@ -125,23 +104,6 @@ impl Series {
             + self.steps.capacity() * size_of::<(Step, Tally)>()
             + self.latencies.capacity() * size_of::<(Step, Histogram)>()
             + histograms
-    }
-}
-
-impl Usual {
-    /// Adds the calls of some `steps`, and lets the earlier ones fade.
-    fn remember(&mut self, calls: &Tally, steps: f32) {
-        let weight = if calls.is_worse_than(&self.tally) {
-            BAD_STEP_WEIGHT
-        } else {
-            1.0
-        };
-        let fading = (-weight * steps / MEMORY).exp();
-
-        let earlier = std::mem::take(&mut self.tally);
-        self.tally.add_share(&earlier, fading);
-        self.tally.add_share(calls, weight);
-        self.steps = fading * self.steps + weight * steps;
     }
 }
 

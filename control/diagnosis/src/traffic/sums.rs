@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
 use super::rows::{OUTSIDE, shown_name};
-use super::series::Recent;
+use super::series::{Recent, Series, Span};
+use super::tally::Tally;
 
 /// Calls to a service.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -100,43 +101,6 @@ pub struct Ejection {
     pub(crate) processes: usize,
 }
 
-/// Calls a second by outcome, and their numbers.
-#[derive(Default)]
-pub(super) struct Rates {
-    pub(super) calls: f64,
-    failed: f64,
-    unanswered: f64,
-    pub(super) counts: Counts,
-}
-
-impl Rates {
-    pub(super) fn add(&mut self, calls: u64, errors: u64, unanswered: u64, seconds: f64) {
-        let counts = Counts::new(calls, errors, unanswered);
-        self.calls += calls as f64 / seconds;
-        self.failed += counts.failed as f64 / seconds;
-        self.unanswered += unanswered as f64 / seconds;
-        self.counts.add(counts);
-    }
-
-    pub(super) fn error_share(&self) -> f64 {
-        self.share(self.failed)
-    }
-
-    pub(super) fn unanswered_share(&self) -> f64 {
-        self.share(self.unanswered)
-    }
-
-    /// A call may begin in one summary and fail in the next, so there can be more failures than
-    /// calls.
-    fn share(&self, part: f64) -> f64 {
-        if part > 0.0 {
-            rounded(part / self.calls.max(self.failed))
-        } else {
-            0.0
-        }
-    }
-}
-
 /// The figures that are read from the history.
 impl Recent {
     pub(super) fn share(&self, calls: f32) -> f64 {
@@ -152,7 +116,10 @@ impl Recent {
 #[derive(Default)]
 pub(super) struct Sum<'a> {
     pub(super) processes: usize,
-    pub(super) rates: Rates,
+    /// Calls a second.
+    pub(super) rate: f64,
+    /// Whether a row has a call that failed.
+    pub(super) has_failure: bool,
     /// From the history. All else is from the last summaries.
     pub(super) recent: Recent,
     pub(super) ejected: BTreeSet<(&'a str, &'a str)>,
@@ -163,9 +130,9 @@ pub(super) struct Sum<'a> {
 
 impl<'a> Sum<'a> {
     pub(super) fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
-        self.rates
-            .add(calls.calls, calls.errors, calls.unanswered, seconds);
         let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
+        self.rate += calls.calls as f64 / seconds;
+        self.has_failure |= counts.failed > 0;
         self.has_outcome |= !calls.waiting && counts.calls() > 0;
 
         let ejected = calls
@@ -185,7 +152,7 @@ impl<'a> Sum<'a> {
 
     /// Whether calls begin, but none has ended.
     pub(super) fn is_waiting(&self) -> bool {
-        self.rates.calls > 0.0 && !self.has_outcome
+        self.rate > 0.0 && !self.has_outcome
     }
 
     /// The figures of one caller, or of all without one.
@@ -202,7 +169,7 @@ impl<'a> Sum<'a> {
             outside: caller == Some(OUTSIDE),
             service: service.to_owned(),
             processes: self.processes,
-            rate: rounded(self.rates.calls),
+            rate: rounded(self.rate),
             error_share: recent.share(recent.tally.failed),
             unanswered_share: recent.share(recent.tally.unanswered),
             rejected_share: recent.share(recent.tally.rejected),
@@ -218,27 +185,43 @@ impl<'a> Sum<'a> {
 /// The calls to an instance.
 #[derive(Default)]
 pub(super) struct EndpointSum<'a> {
-    pub(super) rates: Rates,
+    rate: f64,
+    /// From the history: the recent calls, and the last ones of each caller. All else is from the
+    /// last summaries.
+    pub(super) recent: Recent,
+    last: Tally,
     /// The calls with a latency, and the sum of their latencies.
     timed: f64,
     total_ms: f64,
-    pub(super) ejections: BTreeMap<(&'a str, EjectionCause), usize>,
+    ejections: BTreeMap<(&'a str, EjectionCause), usize>,
 }
 
 impl<'a> EndpointSum<'a> {
     pub(super) fn add(&mut self, caller: &'a str, calls: &EndpointCalls, seconds: f64) {
-        self.rates
-            .add(calls.calls, calls.errors, calls.unanswered, seconds);
+        self.rate += calls.calls as f64 / seconds;
         if let Some(latency_us) = calls.latency_us {
             self.timed += calls.calls as f64;
             self.total_ms += calls.calls as f64 * f64::from(latency_us) / 1000.0;
         }
         if let Some(cause) = calls.ejected {
-            *self
-                .ejections
-                .entry((shown_name(caller), cause))
-                .or_default() += 1;
+            let ejection = (shown_name(caller), cause);
+            *self.ejections.entry(ejection).or_default() += 1;
         }
+    }
+
+    pub(super) fn add_series(&mut self, series: &Series, span: &Span) {
+        self.recent.add_series(series, span);
+        if let Some((_, last)) = series.steps.back() {
+            self.last.add(last);
+        }
+    }
+
+    /// Its ejections, without those as an outlier while it serves most calls, which may be chance.
+    pub(super) fn telling_ejections(&self) -> BTreeSet<(&'a str, EjectionCause)> {
+        let fails = 2.0 * self.last.failed >= self.last.calls;
+        let all = self.ejections.keys().copied();
+        all.filter(|(_, cause)| fails || *cause != EjectionCause::Outlier)
+            .collect()
     }
 
     pub(super) fn figures(&self, id: &str, node: &str, waiting: bool) -> EndpointFigures {
@@ -253,9 +236,9 @@ impl<'a> EndpointSum<'a> {
         EndpointFigures {
             id: id.to_owned(),
             node: node.to_owned(),
-            rate: rounded(self.rates.calls),
-            error_share: self.rates.error_share(),
-            unanswered_share: self.rates.unanswered_share(),
+            rate: rounded(self.rate),
+            error_share: self.recent.share(self.recent.tally.failed),
+            unanswered_share: self.recent.share(self.recent.tally.unanswered),
             waiting,
             latency_ms: (self.timed > 0.0).then(|| rounded(self.total_ms / self.timed)),
             ejections,

@@ -1,21 +1,25 @@
-//! What can be wrong with the calls to a service: plain failure, or a change for the worse. Pure.
+//! What can be wrong with the calls to a service: callers lose calls that used to be good, or it
+//! plainly fails. Pure.
 
+use callboard::good_calls::{Comparison, Share, TOLERANCE, USUAL_CALLS};
+use callboard_proto::api::traffic::FailureCount;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::episode::{self, Episode, Moment, Sample, Threshold};
-use super::history::Pair;
-use super::series::{Series, Span, Usual};
-use super::tally::{Tally, USUAL_CALLS};
-use super::thresholds::{QUICK_MS, SLOWER, SLOWER_MS, is_named_route};
+use super::episode::{Episode, Moment, present_episode};
+use super::pair::{Pair, Route, is_named_route};
+use super::series::{PRESENT, Series, Span, Step};
+use super::tally::Tally;
 
 /// How calls suffer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Symptom {
     /// They begin, but get no response.
     Hanging,
-    /// They get a status of 4xx.
+    /// They get a status of 4xx or a temporary redirect, in the place of a good response.
     Rejected,
     /// They take much longer than before.
     Slow,
@@ -29,220 +33,54 @@ pub enum Symptom {
 enum Scope {
     Service,
     Caller,
-    /// Without edges and `(outside)`, whose calls any stranger can make.
-    InnerCaller,
-    Route,
     /// Without the routes that consist of `*` alone, where scanners end up.
-    NamedRoute,
+    Route,
+}
+
+/// The calls that a rule counts as bad.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gauge {
+    /// Failures on routes that have worked.
+    Broken,
+    /// Those, and calls that are late or hang.
+    Lost,
+    /// Calls that are turned away in the place of served ones. It has its own limit.
+    Replaced,
+    /// Failures where nothing has ever worked.
+    Unproven,
 }
 
 struct Rule {
-    symptom: Symptom,
+    gauge: Gauge,
     scope: Scope,
-    is_critical: bool,
-    threshold: Threshold,
-    count: fn(&Tally, &Usual) -> Sample,
+    /// The share of the calls that may be bad without a reason.
+    tolerance: f64,
+    /// The bad steps that a problem needs.
+    lasting: usize,
+    /// The share of bad calls from which it is critical.
+    critical: f64,
 }
 
-const MOST_FAIL: Threshold = Threshold {
-    share: 0.5,
-    noise: 0.05,
-    lasting: 3,
-    loud: None,
-};
+/// The bad steps that tell a problem from a hiccup.
+pub const LASTING: usize = 4;
+const NEVER: f64 = f64::INFINITY;
 
-/// Nearly all calls, for some steps. Ten calls in a row are enough.
-const fn nearly_all(lasting: u32) -> Threshold {
-    Threshold {
-        share: 0.8,
-        noise: 0.3,
-        lasting,
-        loud: None,
-    }
-}
-
-/// The first rule that finds an episode describes the service.
-const RULES: [Rule; 10] = [
-    Rule {
-        symptom: Symptom::Failing,
-        scope: Scope::Service,
-        is_critical: true,
-        threshold: Threshold {
-            share: 0.05,
-            noise: 0.02,
-            lasting: 3,
-            loud: Some(0.25),
-        },
-        count: failed,
-    },
-    Rule {
-        symptom: Symptom::Failing,
-        scope: Scope::Route,
-        is_critical: true,
-        threshold: MOST_FAIL,
-        count: failed,
-    },
-    Rule {
-        symptom: Symptom::Failing,
-        scope: Scope::Caller,
-        is_critical: true,
-        threshold: MOST_FAIL,
-        count: failed,
-    },
-    Rule {
-        symptom: Symptom::Hanging,
-        scope: Scope::Caller,
-        is_critical: true,
-        threshold: nearly_all(1),
-        count: hanging,
-    },
-    Rule {
-        symptom: Symptom::Rejected,
-        scope: Scope::InnerCaller,
-        is_critical: true,
-        threshold: nearly_all(0),
-        count: all_forbidden,
-    },
-    Rule {
-        symptom: Symptom::Rejected,
-        scope: Scope::NamedRoute,
-        is_critical: true,
-        threshold: nearly_all(1),
-        count: newly_rejected,
-    },
-    Rule {
-        symptom: Symptom::Slow,
-        scope: Scope::Route,
-        is_critical: true,
-        threshold: nearly_all(3),
-        count: far_slower,
-    },
-    Rule {
-        symptom: Symptom::Failing,
-        scope: Scope::Service,
-        is_critical: false,
-        threshold: Threshold {
-            share: 0.01,
-            noise: 0.005,
-            lasting: 6,
-            loud: Some(0.25),
-        },
-        count: failed,
-    },
-    Rule {
-        symptom: Symptom::Failing,
-        scope: Scope::Route,
-        is_critical: false,
-        threshold: Threshold {
-            share: 0.1,
-            noise: 0.02,
-            lasting: 6,
-            loud: None,
-        },
-        count: failed,
-    },
-    Rule {
-        symptom: Symptom::Slow,
-        scope: Scope::Route,
-        is_critical: false,
-        threshold: nearly_all(6),
-        count: slower,
-    },
+/// The first critical finding describes the service, or else the first.
+const RULES: [Rule; 8] = [
+    Rule::new(Gauge::Broken, Scope::Service, 2.0 * TOLERANCE, 1, 0.25),
+    Rule::new(Gauge::Lost, Scope::Service, TOLERANCE, LASTING, 0.05),
+    Rule::new(Gauge::Lost, Scope::Route, 0.05, LASTING, 0.5),
+    Rule::new(Gauge::Lost, Scope::Caller, 0.05, LASTING, 0.5),
+    Rule::new(Gauge::Replaced, Scope::Route, 0.0, 2, 0.0),
+    Rule::new(Gauge::Unproven, Scope::Service, 0.1, 1, 0.5),
+    Rule::new(Gauge::Unproven, Scope::Caller, 0.1, 1, NEVER),
+    Rule::new(Gauge::Unproven, Scope::Route, 0.5, LASTING, NEVER),
 ];
-
-fn failed(step: &Tally, _usual: &Usual) -> Sample {
-    Sample {
-        bad: step.lost(),
-        all: step.calls - step.repeated,
-    }
-}
-
-fn hanging(step: &Tally, Usual { tally: usual, .. }: &Usual) -> Sample {
-    let is_unusual =
-        step.hanging > 0.0 && usual.hanging < usual.calls / 10.0 && quick_ms(usual).is_some();
-    Sample {
-        bad: if is_unusual { step.hanging } else { 0.0 },
-        all: step.hanging + step.calls,
-    }
-}
-
-/// A service that checks passwords forbids many calls, but not all of a caller that is in order.
-fn all_forbidden(step: &Tally, usual: &Usual) -> Sample {
-    if usual.tally.good() > 0.0 {
-        return replaced(step.forbidden, step, usual);
-    }
-    Sample {
-        bad: if step.good() > 0.0 {
-            0.0
-        } else {
-            step.forbidden
-        },
-        all: step.calls,
-    }
-}
-
-fn newly_rejected(step: &Tally, usual: &Usual) -> Sample {
-    if usual.tally.good() < USUAL_CALLS.max(usual.tally.calls / 2.0) {
-        return Sample::default();
-    }
-    replaced(step.rejected, step, usual)
-}
-
-/// Rejections count only where they have taken the place of all good calls. A scanner adds its own,
-/// and takes none away.
-fn replaced(rejected: f32, step: &Tally, usual: &Usual) -> Sample {
-    let expected = usual.tally.good() / usual.steps.max(1.0);
-    let bad = if step.good() > 0.0 {
-        0.0
-    } else {
-        rejected.min(expected)
-    };
-    Sample {
-        bad,
-        all: bad + step.good(),
-    }
-}
-
-fn slower(step: &Tally, usual: &Usual) -> Sample {
-    timed(step, is_slower(step, &usual.tally))
-}
-
-fn far_slower(step: &Tally, usual: &Usual) -> Sample {
-    timed(step, is_slower_by(step, &usual.tally, 20.0, 250.0))
-}
-
-fn timed(step: &Tally, is_slow: bool) -> Sample {
-    Sample {
-        bad: if is_slow { step.timed } else { 0.0 },
-        all: step.timed,
-    }
-}
-
-pub(super) fn is_slower(present: &Tally, usual: &Tally) -> bool {
-    is_slower_by(present, usual, SLOWER, SLOWER_MS)
-}
-
-fn is_slower_by(present: &Tally, usual: &Tally, factor: f32, added_ms: f32) -> bool {
-    let Some(present_ms) = present.typical_ms().filter(|ms| *ms > added_ms) else {
-        return false;
-    };
-    quick_ms(usual)
-        .is_some_and(|usual_ms| present_ms > (factor * usual_ms).max(usual_ms + added_ms))
-}
-
-/// The usual time, if it is known and short.
-fn quick_ms(usual: &Tally) -> Option<f32> {
-    usual
-        .typical_ms()
-        .filter(|ms| usual.timed >= USUAL_CALLS && *ms < QUICK_MS)
-}
 
 /// The calls of one caller to the judged service.
 #[derive(Clone, Copy)]
 pub(super) struct CallsOf<'a> {
     pub(super) caller: &'a str,
-    /// Whether any stranger can make them.
-    pub(super) is_public: bool,
     pub(super) pair: &'a Pair,
 }
 
@@ -256,93 +94,182 @@ pub(super) struct Finding<'a> {
     pub(super) route: Option<&'a str>,
     pub(super) episode: Episode,
     pub(super) span: Span,
-    /// The calls of that span.
+    /// The calls of that span, and those of them that have suffered.
     pub(super) present: Tally,
-}
-
-impl Finding<'_> {
-    /// The calls that have suffered.
-    pub(super) fn harmed(&self) -> f32 {
-        match self.symptom {
-            Symptom::Failing => self.present.lost(),
-            Symptom::Hanging => self.present.hanging,
-            Symptom::Rejected => self.present.rejected,
-            Symptom::Slow => self.present.timed,
-        }
-    }
+    pub(super) harmed: f32,
 }
 
 /// Returns the worst of what is wrong with a service.
 pub(super) fn examine<'a>(callers: &[CallsOf<'a>], now: Moment) -> Option<Finding<'a>> {
     let whole = Series::joined(callers.iter().map(|calls| &calls.pair.total));
     let recent = whole.sum(&(now.step.saturating_sub(now.patience)..=now.step));
+    let has_worked = callers.iter().any(|calls| calls.pair.has_worked());
 
     // Most services have no bad call of a kind, which spares the look at each route.
-    let mut rules = RULES.iter().filter(|rule| match rule.symptom {
-        Symptom::Failing => recent.failed > 0.0,
-        Symptom::Hanging => recent.hanging > 0.0,
-        Symptom::Rejected => recent.rejected > 0.0,
-        Symptom::Slow => recent.timed > 0.0,
-    });
-    rules.find_map(|rule| match rule.scope {
-        Scope::Service => rule.apply(&whole, now),
+    let rules = RULES.iter().filter(|rule| rule.gauge.bad(&recent) > 0.0);
+    let findings = rules.filter_map(|rule| match rule.scope {
+        Scope::Service if rule.gauge == Gauge::Unproven && has_worked => None,
+        Scope::Service => rule.apply(&whole, None, now),
         _ => worst(
             callers
                 .iter()
                 .filter_map(|calls| rule.apply_to_caller(*calls, now)),
         ),
-    })
+    });
+
+    // The causes of failures name their routes, but only a finding names a slow one.
+    let mut finding = findings.min_by_key(|it| {
+        let is_slow_route = it.symptom == Symptom::Slow && it.route.is_some();
+        (!it.is_critical, !is_slow_route)
+    })?;
+
+    // The name may be mistyped.
+    if !has_worked && is_mostly(callers, &finding, &[FailureCount::NO_INSTANCE]) {
+        finding.is_critical = false;
+    }
+    Some(finding)
+}
+
+/// Whether most harmed calls of a finding have failed for causes that begin with these words.
+pub(super) fn is_mostly(callers: &[CallsOf<'_>], finding: &Finding<'_>, causes: &[&str]) -> bool {
+    let steps = callers.iter().flat_map(|calls| &calls.pair.failures);
+    let rows = steps
+        .filter(|(step, _)| finding.span.contains(step))
+        .flat_map(|(_, rows)| rows)
+        .filter(|row| causes.iter().any(|it| row.cause.starts_with(it)));
+    rows.map(|row| row.calls as f32).sum::<f32>() > finding.harmed / 2.0
 }
 
 fn worst<'a>(findings: impl Iterator<Item = Finding<'a>>) -> Option<Finding<'a>> {
-    findings.max_by(|one, other| one.harmed().total_cmp(&other.harmed()))
+    findings.max_by_key(|it| (it.is_critical, it.harmed as u64))
+}
+
+/// The steps that show how bad an episode is. Its first step still has calls from before it, and
+/// counts only if the others have too few.
+fn span_of(episode: &Episode, series: &Series) -> Span {
+    let Episode { since, last, .. } = *episode;
+    let mut first = last.saturating_sub(PRESENT - 1).max(since + 1).min(last);
+    while first > since && f64::from(series.sum(&(first..=last)).calls) < USUAL_CALLS {
+        first -= 1;
+    }
+    first..=last
+}
+
+/// How most of the lost calls have suffered.
+fn symptom_of(calls: &Tally) -> Symptom {
+    if calls.broken >= calls.hanging.max(calls.late - calls.expected) {
+        Symptom::Failing
+    } else if calls.hanging >= calls.late {
+        Symptom::Hanging
+    } else {
+        Symptom::Slow
+    }
+}
+
+impl Gauge {
+    fn bad(self, calls: &Tally) -> f32 {
+        match self {
+            Gauge::Broken => calls.broken,
+            Gauge::Lost => calls.lost(),
+            Gauge::Replaced => calls.turned_away,
+            Gauge::Unproven => calls.unproven,
+        }
+    }
 }
 
 impl Rule {
+    const fn new(
+        gauge: Gauge,
+        scope: Scope,
+        tolerance: f64,
+        lasting: usize,
+        critical: f64,
+    ) -> Self {
+        Self {
+            gauge,
+            scope,
+            tolerance,
+            lasting,
+            critical,
+        }
+    }
+
     fn apply_to_caller<'a>(&self, calls: CallsOf<'a>, now: Moment) -> Option<Finding<'a>> {
-        let finding = match self.scope {
-            Scope::InnerCaller if calls.is_public => None,
-            Scope::Service | Scope::Caller | Scope::InnerCaller => {
-                self.apply(&calls.pair.total, now)
-            }
-            Scope::Route | Scope::NamedRoute => {
-                let routes = calls
-                    .pair
-                    .routes
-                    .iter()
-                    .filter(|(route, _)| self.looks_at(route));
-                worst(routes.filter_map(|(route, series)| {
-                    Some(Finding {
-                        route: Some(route),
-                        ..self.apply(series, now)?
-                    })
-                }))
-            }
+        let CallsOf { caller, pair } = calls;
+        let finding = if self.scope == Scope::Route {
+            let named = pair.routes.iter().filter(|(name, _)| is_named_route(name));
+            worst(named.filter_map(|(name, route)| {
+                Some(Finding {
+                    route: Some(name),
+                    ..self.apply(&route.series, Some(route), now)?
+                })
+            }))
+        } else if self.gauge == Gauge::Unproven && (pair.is_public || pair.has_worked()) {
+            None
+        } else {
+            self.apply(&pair.total, None, now)
         };
+
         Some(Finding {
-            caller: Some(calls.caller),
+            caller: Some(caller),
             ..finding?
         })
     }
 
-    fn looks_at(&self, route: &str) -> bool {
-        match self.scope {
-            Scope::Route => route.contains('/'),
-            _ => is_named_route(route),
-        }
-    }
+    /// `route` is the one whose series it is.
+    fn apply<'a>(
+        &self,
+        series: &Series,
+        route: Option<&Route>,
+        now: Moment,
+    ) -> Option<Finding<'a>> {
+        let steps = match route {
+            Some(route) if self.gauge == Gauge::Replaced => route.replaced(),
+            _ => self.compare(series),
+        };
+        let episode = present_episode(&steps, self.lasting, now).filter(|it| it.is_certain)?;
+        let span = span_of(&episode, series);
+        let present = series.sum(&span);
 
-    fn apply<'a>(&self, series: &Series, now: Moment) -> Option<Finding<'a>> {
-        let episode = episode::find(series, &self.threshold, now, self.count)?;
-        let span = episode.span(series);
-        Some(Finding {
-            symptom: self.symptom,
-            is_critical: self.is_critical,
+        let harmed = self.gauge.bad(&present);
+        let symptom = match self.gauge {
+            Gauge::Lost => symptom_of(&present),
+            Gauge::Replaced => Symptom::Rejected,
+            Gauge::Unproven if present.failed < harmed / 2.0 => Symptom::Rejected,
+            Gauge::Broken | Gauge::Unproven => Symptom::Failing,
+        };
+
+        // Calls that are only a little late have been served after all.
+        let mut share = episode.calls().rate();
+        if self.gauge == Gauge::Lost {
+            share *= 1.0 - Share::new(present.late - present.very_late, harmed).rate();
+        }
+        let is_critical = share >= self.critical;
+
+        // A few failures must last, which the next rule sees.
+        (is_critical || self.gauge != Gauge::Broken).then_some(Finding {
+            symptom,
+            is_critical,
             caller: None,
             route: None,
             episode,
-            present: series.sum(&span),
             span,
+            present,
+            harmed,
         })
+    }
+
+    fn compare(&self, series: &Series) -> Vec<(Step, Comparison)> {
+        let compared = series.steps.iter().map(|(step, calls)| {
+            let bad = self.gauge.bad(calls);
+            let comparison = match self.gauge {
+                Gauge::Unproven => {
+                    Comparison::at_most(Share::new(bad, calls.calls), self.tolerance)
+                }
+                _ => calls.compare(bad, self.tolerance),
+            };
+            (*step, comparison)
+        });
+        compared.collect()
     }
 }

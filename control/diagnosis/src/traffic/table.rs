@@ -9,8 +9,8 @@ use imbl::OrdMap;
 use tracing::warn;
 
 use super::arrival::rows_mut;
-use super::history::History;
-use super::rows::{rows, size};
+use super::history::{Caller, History};
+use super::rows::{OUTSIDE, rows, size};
 
 /// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
@@ -63,6 +63,7 @@ impl TrafficTable {
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
         receipt.diagnoses = true;
+        receipt.counts_good_calls = true;
         if let Some(mut stored) = self.admit(summary, &may_read, now) {
             // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
@@ -126,11 +127,13 @@ impl TrafficTable {
         may_read: impl Fn(&str) -> bool,
         now: Instant,
     ) -> Option<StoredSummary> {
-        for (caller, calls) in rows(&summary) {
-            if !self
-                .history
-                .add(caller, calls, may_read(&calls.service), now)
-            {
+        for (name, calls) in rows(&summary) {
+            let caller = Caller {
+                name,
+                is_credible: may_read(&calls.service),
+                is_public: name == OUTSIDE || summary.edge.is_some(),
+            };
+            if !self.history.add(caller, calls, now) {
                 self.note_full(now);
             }
         }

@@ -1,84 +1,54 @@
 //! The calls of some time by their outcome: the unit of the history.
 
+use callboard::good_calls::{Comparison, Outcomes, Share, Usual};
 use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
 use callboard_proto::legacy_text::CallStatus;
 
 use super::counts::Counts;
-use super::thresholds::SLOWER;
 
-/// The good calls that tell what is usual.
-pub(super) const USUAL_CALLS: f32 = 20.0;
-
-/// Numbers of calls. They have fractions, because old calls fade.
+/// Numbers of calls.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
-    /// Those that have ended.
+    /// Those that have ended. This and the next three are what figures show.
     pub(super) calls: f32,
     pub(super) failed: f32,
     /// The failed ones without a response.
     pub(super) unanswered: f32,
-    /// The failed ones that got no connection, and went to a healthy instance instead.
-    pub(super) repeated: f32,
-    /// The failed ones whose status may be right, and only differs from that of other instances.
-    pub(super) doubtful: f32,
     /// Those with a status of 4xx that are not counted as failed.
     pub(super) rejected: f32,
-    /// The rejected ones with status 401 or 403.
-    pub(super) forbidden: f32,
+
+    /// The calls that could have been good. The next three are those of them that were not.
+    pub(super) wanted: f32,
+    /// The failures on routes that have worked.
+    pub(super) broken: f32,
+    /// The responses after the bound of their route.
+    pub(super) late: f32,
     /// Those that began in a period in which none ended. Not part of `calls`.
     pub(super) hanging: f32,
-    /// The summaries in which raw connections have waited, and none got a byte.
+    /// How many of the wanted calls would usually be late or cancelled.
+    pub(super) expected: f32,
+    /// The late ones that took twice the bound.
+    pub(super) very_late: f32,
+    /// The broken ones whose status may be right, and only differs from that of other instances.
+    pub(super) doubtful: f32,
+    /// The failures on routes that have never worked. No caller has lost them.
+    pub(super) unproven: f32,
+
+    /// As in [`Outcomes`].
+    pub(super) served: f32,
+    pub(super) turned_away: f32,
+    /// The summaries in which raw connections have waited unusually, and none got a byte.
     pub(super) silences: f32,
-    /// The good responses, and the sum of the logarithms of their milliseconds.
+    /// The timed responses, and the sum of the logarithms of their milliseconds.
     pub(super) timed: f32,
     pub(super) logarithms: f32,
+    /// The same sum for the factors by which they were slower than usual.
+    pub(super) slowdown: f32,
 }
 
 impl Tally {
-    pub(super) fn of_route(row: &RouteCalls, service: &ServiceCalls) -> Tally {
-        let mut tally = Tally::of_counts(Counts::new(row.calls, row.errors, row.unanswered));
-        tally.forbidden = row.forbidden as f32;
-        tally.rejected = tally.forbidden + row.not_found as f32 + row.invalid as f32;
-        tally.repeated = repeated(service, Some(&row.route)).min(tally.failed);
-        tally.doubtful = doubtful(service, Some(&row.route)).min(tally.lost());
-        if let Some(typical_us) = row.typical_us {
-            tally.time(row.good() as f32, typical_us as f32);
-        }
-        tally
-    }
-
-    /// `routes` is the sum of the routes of the row.
-    pub(super) fn of_service(row: &ServiceCalls, routes: &Tally) -> Tally {
-        if row.waiting {
-            return Tally {
-                hanging: row.calls as f32,
-                ..Tally::default()
-            };
-        }
-
-        let counted = Tally::of_counts(Counts::new(row.calls, row.errors, row.unanswered));
-        let mut tally = Tally {
-            calls: counted.calls,
-            failed: counted.failed,
-            unanswered: counted.unanswered,
-            repeated: repeated(row, None).min(counted.failed),
-            doubtful: doubtful(row, None),
-            ..*routes
-        };
-
-        let raw = row.connections.unwrap_or_default();
-        if raw.responses > 0 {
-            tally.time(
-                raw.responses as f32,
-                raw.waited_us as f32 / raw.responses as f32,
-            );
-        } else if raw.received_bytes == 0 && (raw.waiting > 0 || raw.waited_us > 0) {
-            tally.silences = 1.0;
-        }
-        tally
-    }
-
-    fn of_counts(counts: Counts) -> Tally {
+    /// Only what figures show.
+    pub(super) fn of_counts(counts: Counts) -> Tally {
         Tally {
             calls: counts.calls() as f32,
             failed: counts.failed as f32,
@@ -87,50 +57,84 @@ impl Tally {
         }
     }
 
-    fn time(&mut self, responses: f32, typical_us: f32) {
+    /// Judges the calls to a route by what is usual for it. `calls` are the outcomes of `row`.
+    pub(super) fn of_route(
+        row: &RouteCalls,
+        calls: &Outcomes,
+        service: &ServiceCalls,
+        usual: &Usual,
+        has_worked: bool,
+    ) -> Tally {
+        let mut tally = Tally::of_counts(Counts::new(row.calls, row.errors, row.unanswered));
+        tally.rejected = row.forbidden as f32 + row.not_found as f32 + row.invalid as f32;
+        tally.served = calls.served as f32;
+        tally.turned_away = calls.turned_away as f32;
+
+        let failed = (tally.failed - repeated(service, &row.route)).max(0.0);
+        if has_worked {
+            tally.broken = failed;
+            tally.doubtful = doubtful(service, &row.route).min(failed);
+        } else {
+            tally.unproven = failed;
+        }
+        tally.wanted = row.good() as f32 + tally.broken;
+
+        if let Some(times) = usual.times() {
+            tally.late = calls.times.above(times.bound_ms) as f32;
+            tally.very_late = calls.times.above(2.0 * times.bound_ms) as f32;
+            tally.expected = tally.wanted * times.late_share as f32;
+        }
+        if let Some(typical_us) = row.typical_us {
+            tally.time(row.good() as f32, typical_us as f32 / 1000.0, usual);
+        }
+        tally
+    }
+
+    pub(super) fn time(&mut self, responses: f32, typical_ms: f32, usual: &Usual) {
+        let logarithm = typical_ms.max(0.001).ln();
         self.timed += responses;
-        self.logarithms += responses * (typical_us.max(1.0) / 1000.0).ln();
+        self.logarithms += responses * logarithm;
+        if let Some(times) = usual.times() {
+            self.slowdown += responses * (logarithm - times.typical_ms.ln() as f32);
+        }
     }
 
     pub(super) fn add(&mut self, other: &Tally) {
-        self.add_share(other, 1.0);
+        self.calls += other.calls;
+        self.failed += other.failed;
+        self.unanswered += other.unanswered;
+        self.rejected += other.rejected;
+        self.wanted += other.wanted;
+        self.broken += other.broken;
+        self.late += other.late;
+        self.hanging += other.hanging;
+        self.expected += other.expected;
+        self.very_late += other.very_late;
+        self.doubtful += other.doubtful;
+        self.unproven += other.unproven;
+        self.served += other.served;
+        self.turned_away += other.turned_away;
+        self.silences += other.silences;
+        self.timed += other.timed;
+        self.logarithms += other.logarithms;
+        self.slowdown += other.slowdown;
     }
 
-    pub(super) fn add_share(&mut self, other: &Tally, share: f32) {
-        self.calls += share * other.calls;
-        self.failed += share * other.failed;
-        self.unanswered += share * other.unanswered;
-        self.repeated += share * other.repeated;
-        self.doubtful += share * other.doubtful;
-        self.rejected += share * other.rejected;
-        self.forbidden += share * other.forbidden;
-        self.hanging += share * other.hanging;
-        self.silences += share * other.silences;
-        self.timed += share * other.timed;
-        self.logarithms += share * other.logarithms;
-    }
-
-    pub(super) fn good(&self) -> f32 {
-        (self.calls - self.failed - self.rejected).max(0.0)
-    }
-
-    /// The failures that callers have probably suffered from.
+    /// The wanted calls that were not good.
     pub(super) fn lost(&self) -> f32 {
-        self.failed - self.repeated
+        self.broken + self.late + self.hanging
     }
 
-    /// The geometric mean of the good responses, which a few slow ones do not distort.
-    pub(super) fn typical_ms(&self) -> Option<f32> {
-        (self.timed > 0.0).then(|| (self.logarithms / self.timed).exp())
+    /// Compares `bad` ones among the wanted calls with what is usual.
+    pub(super) fn compare(&self, bad: f32, tolerance: f64) -> Comparison {
+        let usual = Share::new(self.expected, self.wanted).rate();
+        Comparison::new(Share::new(bad, self.wanted), usual, tolerance)
     }
 
-    /// Whether responses have become far slower than the `usual` ones, or no good one has come.
-    pub(super) fn is_worse_than(&self, usual: &Tally) -> bool {
-        match (self.typical_ms(), usual.typical_ms()) {
-            _ if usual.timed < USUAL_CALLS => false,
-            (Some(present_ms), Some(usual_ms)) => present_ms > SLOWER * usual_ms,
-            _ => self.hanging + self.silences + self.rejected > 0.0,
-        }
+    /// The geometric mean of the responses, and what it usually is.
+    pub(super) fn typical_ms(&self) -> (f32, f32) {
+        let mean = |sum: f32| (sum / self.timed.max(1.0)).exp();
+        (mean(self.logarithms), mean(self.logarithms - self.slowdown))
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -144,12 +148,8 @@ impl Tally {
 
 /// An attempt that gets no connection is repeated at another instance, so no caller suffers from it
 /// while one is healthy.
-fn repeated(service: &ServiceCalls, route: Option<&str>) -> f32 {
-    let unsent = service.failures.iter().filter(|row| {
-        row.cause == FailureCount::NO_CONNECTION && route.is_none_or(|it| it == row.route)
-    });
-    let unsent: f32 = unsent.map(|row| row.calls as f32).sum();
-
+fn repeated(service: &ServiceCalls, route: &str) -> f32 {
+    let unsent = failures(service, route, |cause| cause == FailureCount::NO_CONNECTION);
     let mut endpoints = service.endpoints.iter();
     if unsent > 0.0 && endpoints.any(|at| at.calls > 0 && at.errors == 0 && at.unanswered == 0) {
         unsent
@@ -158,10 +158,16 @@ fn repeated(service: &ServiceCalls, route: Option<&str>) -> f32 {
     }
 }
 
-fn doubtful(service: &ServiceCalls, route: Option<&str>) -> f32 {
-    let rows = service.failures.iter().filter(|row| {
-        route.is_none_or(|it| it == row.route)
-            && CallStatus::of_cause(&row.cause).is_some_and(CallStatus::is_doubtful)
-    });
-    rows.map(|row| row.calls as f32).sum()
+fn doubtful(service: &ServiceCalls, route: &str) -> f32 {
+    failures(service, route, |cause| {
+        CallStatus::of_cause(cause).is_some_and(CallStatus::is_doubtful)
+    })
+}
+
+/// The failures of some causes on a route. Without rows of routes, the empty one has all.
+fn failures(service: &ServiceCalls, route: &str, is_counted: impl Fn(&str) -> bool) -> f32 {
+    let rows = service.failures.iter();
+    rows.filter(|row| (row.route == route || service.routes.is_empty()) && is_counted(&row.cause))
+        .map(|row| row.calls as f32)
+        .sum()
 }

@@ -78,14 +78,12 @@ fn verdict(table: &mut TrafficTable, now: Instant, hidden: &str, out: &str) -> S
 #[test]
 fn failing_services_and_instances_are_named() {
     const WELL: Instance = (100, 0, 0, None);
-    let cases: [(&[Instance], &str); 11] = [
+    let cases: [(&[Instance], &str); 12] = [
         (&[WELL, WELL], ""),
         (&[(3, 1, 0, None), (2, 0, 0, None)], ""),
         (&[(1000, 4, 0, None), (1000, 3, 1, None)], ""),
-        (
-            &[(4, 3, 0, None)],
-            "warning: 75% of calls fail (3 of 4); db-1 on n1: 3 of 4 calls failed",
-        ),
+        (&[(4, 3, 0, None)], ""),
+        (&[WELL, (100, 1, 0, Some("outlier"))], ""),
         (
             &[
                 (10, 6, 0, None),
@@ -160,17 +158,20 @@ fn a_quiet_service_is_judged_by_its_last_calls_and_a_busy_one_by_the_present() {
         put(&mut table, &[(calls, errors, 0, None)], now);
         verdict(&mut table, now, "n1", "")
     };
-    assert_eq!([after(0, 1, 1), after(5, 1, 1)], ["", ""]);
-    assert_eq!(after(10, 1, 1), "warning: 100% of calls fail (3 of 3)");
-    assert_eq!(after(15, 2, 2), "critical: 100% of calls fail (5 of 5)");
+    assert_eq!(
+        [after(0, 1, 0), after(5, 1, 1), after(10, 1, 1)],
+        ["", "", ""]
+    );
+    assert_eq!(after(15, 2, 2), "critical: 100% of calls fail (4 of 4)");
     assert_eq!(
         after(40, 1, 0),
-        "critical: 100% of calls fail (5 of 5), last seen 25 s ago"
+        "critical: 100% of calls fail (4 of 4), last seen 25 s ago"
     );
     assert_eq!(after(80, 0, 0), "");
     assert_eq!(
         after(85, 500, 300),
-        "critical: 60% of calls fail (300 of 500)"
+        "critical: 60% of calls fail (300 of 500); it began after a rise of the calls from web, \
+         from 0.1 to 100.0 a second"
     );
     assert_eq!(after(100, 50, 0), "");
 }

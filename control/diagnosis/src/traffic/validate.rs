@@ -165,7 +165,12 @@ fn validate_calls(calls: &ServiceCalls) -> Result<(), String> {
     if calls.routes.len() > ROUTES_MAX || !calls.routes.iter().all(|row| is_text(&row.route)) {
         return Err(invalid_rows("Routes", ROUTES_MAX));
     }
-    let mut buckets = calls.routes.iter().flat_map(|row| &row.latencies);
+    let of_routes = calls.routes.iter().flat_map(|row| {
+        let usual = row.usual.iter().flat_map(|it| &it.latencies);
+        usual.chain(&row.latencies).chain(&row.bad_latencies)
+    });
+    let times = calls.endpoints.iter().flat_map(|at| &at.routes);
+    let mut buckets = of_routes.chain(times.flat_map(|row| &row.latencies));
     if buckets.any(|(bucket, _)| usize::from(*bucket) >= BUCKETS) {
         return Err(format!("Invalid Latencies: a bucket is below {BUCKETS}"));
     }

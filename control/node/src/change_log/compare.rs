@@ -84,6 +84,7 @@ impl Difference {
                 service: instance.service.clone(),
                 instance: instance.id.clone(),
                 address: address(host, instance),
+                version: instance.meta.get("version").cloned().unwrap_or_default(),
                 ..ChangeRow::new(after.index(), RowKind::Instance, action)
             });
         }

@@ -167,6 +167,9 @@ pub struct ChangeRow {
     #[serde(skip_serializing_if = "is_empty")]
     /// The key.
     pub key: Text,
+    #[serde(skip)]
+    /// The version in the metadata of the instance.
+    pub version: Text,
 }
 
 fn is_empty(text: &Text) -> bool {
@@ -191,6 +194,7 @@ impl ChangeRow {
             output: Text::default(),
             address: Text::default(),
             key: Text::default(),
+            version: Text::default(),
         }
     }
 

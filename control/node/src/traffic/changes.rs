@@ -1,18 +1,19 @@
-//! What the registry knows about the time before a problem: a deployment, or a changed rule.
+//! What the registry knows about the time before a problem: a deployment, a changed rule, or a stop.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::acl::Access;
-use callboard_diagnosis::traffic::{CallProblem, PrecedingChange};
-use callboard_proto::ServiceName;
+use callboard_diagnosis::traffic::{CallProblem, ChangeKind, PrecedingChange};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::instance::STARTED_META;
+use callboard_proto::{InstanceId, NodeName, ServiceName};
 use callboard_registry::{Registry, Subject};
 
 use super::verdict_checks::is_critical;
-use crate::change_log::{Change, ChangeLog, RowFilter, RowKind};
+use crate::change_log::{Change, ChangeLog, ChangeRow, RowFilter, RowKind};
 
 /// How long before a problem a change is suspected, in seconds.
 const BEFORE_S: u64 = 120;
@@ -34,9 +35,21 @@ pub fn preceding_change(
     let times = now_s.saturating_sub(oldest_s)..=(now_s + AFTER_S).saturating_sub(age_s);
 
     let service = &problem.service;
+    let filter = RowFilter {
+        kinds: vec![RowKind::Instance],
+        service: service.to_owned(),
+        ..RowFilter::default()
+    };
+    // The id of a row is its time in microseconds.
+    let mut rows = log.list(&filter, times.start() * 1_000_000);
+    rows.retain(|row| row.is_readable(access));
+    if let Some(stop) = stop(registry, &rows) {
+        return Some(stop);
+    }
+
     let changes = changed_rule(service, registry, access, &times)
         .into_iter()
-        .chain(deployment(service, registry, log, access, &times));
+        .chain(deployment(registry, &rows, &times));
     changes
         .max_by_key(|(time_s, _)| *time_s)
         .map(|(_, change)| change)
@@ -65,47 +78,60 @@ fn changed_rule(
     let (time_s, kind) = written
         .filter(|(time_s, _)| times.contains(time_s))
         .max_by_key(|(time_s, _)| *time_s)?;
+    let text = format!("a change of its {kind}");
     Some((
         time_s,
-        PrecedingChange {
-            text: format!("a change of its {kind}"),
-            entry_kind: Some(kind.to_string()),
-        },
+        PrecedingChange::new(ChangeKind::Rule, &kind.to_string(), text),
     ))
 }
 
+/// The end of the last instance. Calls may fail before it, while the instance drains.
+fn stop(registry: &Registry, rows: &[Arc<ChangeRow>]) -> Option<PrecedingChange> {
+    let row = rows.last()?;
+    if registry.service(&row.service).next().is_some() {
+        return None;
+    }
+
+    let instance = format!("{} on {}", row.instance, row.node);
+    let text = format!("the stop of its last instance, {instance}");
+    Some(PrecedingChange::new(ChangeKind::Stop, &instance, text))
+}
+
+/// The last registration within `times`, unless its version ran before them.
 fn deployment(
-    service: &str,
     registry: &Registry,
-    log: &ChangeLog,
-    access: &Access,
+    rows: &[Arc<ChangeRow>],
     times: &RangeInclusive<u64>,
 ) -> Option<(u64, PrecedingChange)> {
-    let filter = RowFilter {
-        kinds: vec![RowKind::Instance],
-        service: service.to_owned(),
-        ..RowFilter::default()
-    };
-    // The id of a row is its time in microseconds.
-    let rows = log.list(&filter, times.start() * 1_000_000);
-    let row = rows.iter().rfind(|row| {
-        row.action == Change::Registered
-            && times.contains(&(row.id / 1_000_000))
-            && row.is_readable(access)
-    })?;
+    let registered = || rows.iter().filter(|row| row.action == Change::Registered);
+    let row = registered().rfind(|row| times.contains(&(row.id / 1_000_000)))?;
+    registry.instance(&row.node, row.instance.as_str())?;
 
-    let instance = registry.instance(&row.node, row.instance.as_str())?;
-    let text = match instance.meta.get("version") {
-        Some(version) => format!("the deployment of version {version}"),
-        None => format!("the start of {} on {}", row.instance, row.node),
+    let is_older = |node: &NodeName, instance: &InstanceId, end: u64| {
+        !registered().any(|it| it.node == *node && it.instance == *instance && it.id < end)
     };
-    Some((
-        row.id / 1_000_000,
-        PrecedingChange {
-            text,
-            entry_kind: None,
-        },
-    ))
+    let has_older_twin = registry.service(&row.service).any(|(node, instance)| {
+        let version = instance.meta.get("version").map_or("", |it| it.as_ref());
+        version == &*row.version && is_older(&node.name, &instance.id, u64::MAX)
+    });
+    // Without a version, a restart of all instances may have brought a new one.
+    let replaces_twin = rows.iter().any(|gone| {
+        gone.action == Change::Deregistered
+            && !gone.version.is_empty()
+            && gone.version == row.version
+            && is_older(&gone.node, &gone.instance, gone.id)
+    });
+    if has_older_twin || replaces_twin {
+        return None;
+    }
+
+    let instance = format!("{} on {}", row.instance, row.node);
+    let text = match &*row.version {
+        "" => format!("the start of {instance}"),
+        version => format!("the deployment of version {version}"),
+    };
+    let change = PrecedingChange::new(ChangeKind::Deployment, &instance, text);
+    Some((row.id / 1_000_000, change))
 }
 
 /// Whether a service has a usable instance whose process has run for some time, or does not tell.

@@ -2,13 +2,6 @@
 
 use crate::release::Cause;
 
-/// Chance reaches this score in about one of 100,000 looks.
-pub(crate) const CERTAIN: f64 = 9.0;
-/// From this score on, a suspicion is a strong one.
-pub(crate) const LIKELY: f64 = 4.0;
-/// From this score on, a step waits for more calls.
-pub(super) const SUSPICIOUS: f64 = 2.0;
-
 /// What the evidence says about the new version.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Judgment {
@@ -43,16 +36,26 @@ impl Fault {
     }
 }
 
-/// The result of a test that has a score of at least [`SUSPICIOUS`].
+/// The result of a test that suspects the new version.
 pub(super) struct Finding {
-    pub(super) score: f64,
+    pub(super) strength: Strength,
     pub(super) fault: Fault,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Strength {
+    /// It holds a step up only for a while.
+    Weak,
+    /// The version is slow, but not warm yet.
+    Cold,
+    Strong,
+    Certain,
 }
 
 /// With which calls of the old version the new one is compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Against {
     SameTime,
-    /// Those of the earlier steps, since it gets none at 100 %.
+    /// Those of the step before, since it gets none at 100 %.
     Earlier,
 }

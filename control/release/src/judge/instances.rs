@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::bad_calls::COMMON_MARGIN;
+use callboard::good_calls::{MARGIN, USUAL_CALLS};
+
 use super::finding::{Fault, Judgment};
 use crate::crashes::Crashes;
-use crate::evidence::{BASELINE_CALLS, BothVersions, Evidence, WINDOW};
+use crate::evidence::{BothVersions, Evidence, WINDOW};
 use crate::failing::Failing;
 use crate::plan::ReleasePlan;
 use crate::release::Cause;
@@ -35,7 +36,7 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
     let old = BothVersions::of(meanwhile).old;
     // The version is not at fault if the old one has its share of such instances too, or fails so
     // many calls that chance explains the series.
-    if new_failing_share <= COMMON_MARGIN * old_failing_share + plan.max_errors / 100.0
+    if new_failing_share <= MARGIN * old_failing_share + plan.max_errors / 100.0
         || old.failed > COMMON_FAILURES * old.all
     {
         return Judgment::Sound;
@@ -59,7 +60,7 @@ pub(super) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
     let is_broken = worst.failures >= BROKEN_CALLS && now >= worst.began + BROKEN_AFTER;
     if is_broken && evidence.step.percent == 100 {
         Judgment::WorseThanBefore(fault)
-    } else if is_broken && old.all >= BASELINE_CALLS {
+    } else if is_broken && old.all >= USUAL_CALLS {
         Judgment::Worse(fault)
     } else {
         Judgment::Doubt(format!("a good call to {id} on {node}, which {failed}"))

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard_diagnosis::traffic::{Flow, FlowName, Outcomes, Relation};
-
-use crate::evidence::BASELINE_CALLS;
+use callboard::good_calls::{LIKELY, Share, USUAL_CALLS};
+use callboard_diagnosis::traffic::{Flow, FlowName, FlowStep, Relation};
 
 /// The baseline of a prepared release is kept so long, because a new version can do harm by starting.
 const KEPT: Duration = Duration::from_secs(10 * 60);
@@ -14,18 +13,10 @@ const STEPS_MIN: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Baseline {
-    pub(super) flows: BTreeMap<FlowName, Before>,
+    pub(super) flows: BTreeMap<FlowName, Share>,
     /// Whether the service had enough calls to show what it calls.
     is_complete: bool,
     taken: Instant,
-}
-
-/// The calls of one flow.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Before {
-    pub(super) usual: Outcomes,
-    /// The last of them. They differ if the release is the answer to an incident.
-    pub(super) last: Outcomes,
 }
 
 impl Baseline {
@@ -33,12 +24,12 @@ impl Baseline {
         let is_complete = flows.iter().any(|flow| {
             flow.name.relation == Relation::Itself
                 && flow.steps.len() >= STEPS_MIN
-                && Before::of(flow).usual.calls >= BASELINE_CALLS
+                && calls_of(&flow.steps).all >= USUAL_CALLS
         });
         Self {
             flows: flows
                 .iter()
-                .map(|flow| (flow.name.clone(), Before::of(flow)))
+                .map(|flow| (flow.name.clone(), usual_of(&flow.steps)))
                 .collect(),
             is_complete,
             taken: now,
@@ -50,22 +41,33 @@ impl Baseline {
     }
 }
 
-impl Before {
-    fn of(flow: &Flow) -> Self {
-        let mut before = Self::of_steps(&flow.steps);
-        before.usual.add(&flow.earlier);
-        before
+pub(super) fn calls_of(steps: &[FlowStep]) -> Share {
+    Share::sum(steps.iter().map(|step| step.comparison.calls))
+}
+
+/// The calls of all steps, or those of the last ones if they are worse. The release may be the
+/// answer to an incident.
+pub(super) fn usual_of(steps: &[FlowStep]) -> Share {
+    // The newest step is incomplete.
+    let mut first = steps.len().saturating_sub(2);
+    while first > 0 && calls_of(&steps[first..]).all < USUAL_CALLS {
+        first -= 1;
     }
 
-    pub(super) fn of_steps(steps: &[(Instant, Outcomes)]) -> Self {
-        let mut before = Self::default();
-        for (age, (_, step)) in steps.iter().rev().enumerate() {
-            before.usual.add(step);
-            // The newest step is incomplete.
-            if age < 2 || before.last.calls < BASELINE_CALLS {
-                before.last.add(step);
-            }
-        }
-        before
+    let all = with_unproven(steps);
+    let last = with_unproven(&steps[first..]);
+    if last.score_above(all) >= LIKELY {
+        last
+    } else {
+        all
     }
+}
+
+/// Failures count once their route has worked. If the new version mends it, those of the old one
+/// must not look new.
+fn with_unproven(steps: &[FlowStep]) -> Share {
+    Share::sum(steps.iter().map(|step| {
+        let Share { bad, all } = step.comparison.calls;
+        Share::new(bad + step.uncounted, all + step.uncounted)
+    }))
 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::harm::{Harm, Symptom};
-use crate::evidence::{BASELINE_CALLS, Evidence, Side, Source, Times, WINDOW};
-use crate::share::Share;
+use callboard::good_calls::{BOUND_MS, Histogram, Share, USUAL_CALLS};
+use callboard_diagnosis::traffic::Symptom;
 
-/// A route that is this much slower at the new version can make its callers slow.
-const SLOWER_MS: f64 = 50.0;
+use super::harm::Harm;
+use crate::evidence::{Evidence, Side, Source, WINDOW};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Blame {
@@ -19,7 +18,7 @@ pub(crate) enum Blame {
 }
 
 pub(super) fn blame(harm: &Harm, evidence: &Evidence) -> Blame {
-    if harm.gauge.symptom != Symptom::Failing {
+    if harm.name.symptom != Symptom::Failing {
         return Blame::Unclear;
     }
 
@@ -33,7 +32,7 @@ pub(super) fn blame(harm: &Harm, evidence: &Evidence) -> Blame {
                 new.add(failures(&window.new));
             }
             // At 100 %, the last calls of the old version are earlier ones.
-            if age < meanwhile || old.all < BASELINE_CALLS {
+            if age < meanwhile || old.all < USUAL_CALLS {
                 old.add(failures(&window.old));
             }
         }
@@ -52,29 +51,24 @@ pub(super) fn blame(harm: &Harm, evidence: &Evidence) -> Blame {
 /// Whether the new version itself takes longer on a route during a harm. The comparison of the
 /// versions then decides, because only it knows of warm-ups, and of mended and changed routes.
 pub(super) fn is_new_slower(harm: &Harm, evidence: &Evidence) -> bool {
-    let mut routes = BTreeMap::<Option<&str>, [Times; 2]>::new();
+    let mut routes = BTreeMap::<&str, [Histogram; 2]>::new();
     for window in evidence.all_windows() {
         // At 100 %, the old version has only earlier calls.
         let is_meanwhile = window.began + WINDOW > harm.began;
-        let sides = [
-            (&window.old, is_meanwhile || evidence.step.percent == 100),
-            (&window.new, is_meanwhile),
-        ];
-        for (version, (side, _)) in sides
-            .into_iter()
-            .enumerate()
-            .filter(|(_, (_, counts))| *counts)
-        {
-            routes.entry(None).or_default()[version].add(side.calls.times);
-            for (route, times) in &side.routes {
-                routes.entry(Some(route)).or_default()[version].add(*times);
+        let old = (is_meanwhile || evidence.step.percent == 100).then_some(&window.old);
+        let new = is_meanwhile.then_some(&window.new);
+        for (version, side) in [old, new].into_iter().enumerate() {
+            for (route, times) in side.iter().flat_map(|side| &side.routes) {
+                routes.entry(route).or_default()[version].add(times);
             }
         }
     }
 
     routes.values().any(|times| {
-        let [old_ms, new_ms] = times.map(|it| it.typical_ms().unwrap_or_default());
-        new_ms > (old_ms + SLOWER_MS).max(2.0 * old_ms)
+        let [old_ms, new_ms] = times
+            .each_ref()
+            .map(|it| it.typical_ms().unwrap_or_default());
+        new_ms > (old_ms + BOUND_MS / 2.0).max(2.0 * old_ms)
     })
 }
 

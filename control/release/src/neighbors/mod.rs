@@ -12,15 +12,15 @@ mod harm;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use baseline::{Baseline, Before};
+use baseline::{Baseline, usual_of};
 pub(crate) use blame::Blame;
 use blame::{blame, is_new_slower};
-use callboard_diagnosis::traffic::{Flow, FlowName, Relation};
-use harm::{Gauge, steps_since};
-pub(crate) use harm::{Harm, Symptom};
+use callboard::good_calls::{LIKELY, Share, USUAL_CALLS};
+use callboard_diagnosis::traffic::{Flow, FlowName, Relation, Symptom};
+pub(crate) use harm::Harm;
+use harm::{Reference, steps_since};
 
-use crate::evidence::{BASELINE_CALLS, Evidence};
-use crate::judge::LIKELY;
+use crate::evidence::Evidence;
 use crate::plan::ReleasePlan;
 use crate::release::Release;
 
@@ -40,10 +40,9 @@ pub(crate) struct Neighbors {
     /// None at a leader that was elected during the release.
     pub(crate) baseline: Option<Baseline>,
     /// What withdrawals have shown to be usual, where the baseline had too few calls.
-    learned: BTreeMap<FlowName, Before>,
-    /// Earlier calls do not count: in any flow, and in those whose harm has ended.
+    learned: BTreeMap<FlowName, Share>,
+    /// Earlier calls do not count.
     since: Instant,
-    ended: BTreeMap<FlowName, Instant>,
     pub(crate) concern: Option<Concern>,
     pub(crate) withdrawal: Option<Withdrawal>,
     /// How often a harm has followed a change of the share; none before a step's first withdrawal.
@@ -110,24 +109,34 @@ pub(crate) fn look(
         return;
     }
 
-    let mut harms = neighbors.harms(&release.plan, flows, now);
-    harms.retain(|(_, harm)| !is_judged_elsewhere(harm, evidence));
-    neighbors.concern = worst(harms, evidence, neighbors);
+    let plan = &release.plan;
+    let harms = flows.iter().filter_map(|flow| {
+        let reference = Reference {
+            before: neighbors.before(&flow.name),
+            tolerance: plan.max_errors / 100.0,
+        };
+        let harm = reference.find(flow, neighbors.since, now)?;
+        (!is_excused(&harm, plan, evidence)).then_some((flow, harm))
+    });
+    neighbors.concern = worst(harms.collect(), evidence, neighbors);
 }
 
-fn is_judged_elsewhere(harm: &Harm, evidence: &Evidence) -> bool {
+/// Whether the plan allows a harm, or the comparison of the versions decides about it.
+fn is_excused(harm: &Harm, plan: &ReleasePlan, evidence: &Evidence) -> bool {
     let is_changed = harm
         .name
         .route
         .as_ref()
         .is_some_and(|it| evidence.changed.contains(it));
-    match harm.gauge.symptom {
-        Symptom::Failing => false,
+    match harm.name.symptom {
+        Symptom::Failing | Symptom::Hanging => false,
         // Only the comparison of the versions leaves out the assets that old pages miss at 100 %.
         Symptom::Rejected => {
             is_changed || harm.name.relation == Relation::Itself && evidence.step.percent == 100
         }
-        Symptom::Slow => is_changed || is_new_slower(harm, evidence),
+        Symptom::Slow => {
+            is_changed || harm.slowdown <= plan.max_slowdown || is_new_slower(harm, evidence)
+        }
     }
 }
 
@@ -167,7 +176,6 @@ impl Neighbors {
             baseline: None,
             learned: BTreeMap::new(),
             since: now,
-            ended: BTreeMap::new(),
             concern: None,
             withdrawal: None,
             signs: None,
@@ -220,8 +228,8 @@ impl Neighbors {
 
     /// Whether a harm must be taken to be younger than the release.
     pub(crate) fn is_new(&self, harm: &Harm) -> bool {
-        let is_plain = harm.gauge.symptom == Symptom::Failing && harm.calls.rate() >= PLAIN_FAILURE;
-        harm.calls.score_above(harm.gauge.before) >= LIKELY
+        let is_plain = harm.name.symptom == Symptom::Failing && harm.calls.rate() >= PLAIN_FAILURE;
+        harm.calls.score_above(harm.reference.before) >= LIKELY
             || is_plain && self.is_unknown(&harm.name)
     }
 
@@ -230,6 +238,7 @@ impl Neighbors {
     fn is_unknown(&self, name: &FlowName) -> bool {
         let whole = FlowName {
             route: None,
+            symptom: Symptom::Failing,
             ..name.clone()
         };
         !self
@@ -238,44 +247,13 @@ impl Neighbors {
             .is_some_and(|it| it.flows.contains_key(&whole))
     }
 
-    fn before(&self, name: &FlowName) -> Before {
+    fn before(&self, name: &FlowName) -> Share {
         let of_baseline = self.baseline.as_ref().and_then(|it| it.flows.get(name));
         self.learned
             .get(name)
             .or(of_baseline)
             .copied()
             .unwrap_or_default()
-    }
-
-    /// The harms that go on.
-    fn harms<'a>(
-        &mut self,
-        plan: &ReleasePlan,
-        flows: &'a [Flow],
-        now: Instant,
-    ) -> Vec<(&'a Flow, Harm)> {
-        let mut harms = Vec::new();
-        for flow in flows {
-            let before = self.before(&flow.name);
-            let since = self
-                .ended
-                .get(&flow.name)
-                .map_or(self.since, |end| self.since.max(*end));
-            let found = [Symptom::Failing, Symptom::Rejected, Symptom::Slow]
-                .into_iter()
-                .filter_map(|symptom| {
-                    Gauge::new(symptom, &flow.name, &before, plan)?.find(flow, since, now)
-                });
-
-            for harm in found {
-                if let Some(end) = harm.end(flow, now) {
-                    self.ended.insert(harm.name, end);
-                } else {
-                    harms.push((flow, harm));
-                }
-            }
-        }
-        harms
     }
 
     fn follow_withdrawal(&mut self, flows: &[Flow], now: Instant) {
@@ -298,9 +276,9 @@ impl Neighbors {
     /// Takes the calls since a time as usual: those of one flow, and of all that are hardly known.
     fn learn(&mut self, name: &FlowName, flows: &[Flow], since: Instant) {
         for flow in flows {
-            let present = Before::of_steps(steps_since(flow, since));
-            let is_hardly_known = self.before(&flow.name).usual.calls < BASELINE_CALLS;
-            let fails_plainly = present.usual.failed >= PLAIN_FAILURE * present.usual.calls;
+            let present = usual_of(steps_since(flow, since));
+            let is_hardly_known = self.before(&flow.name).all < USUAL_CALLS;
+            let fails_plainly = present.rate() >= PLAIN_FAILURE;
             if flow.name == *name || is_hardly_known && !fails_plainly {
                 self.learned.insert(flow.name.clone(), present);
             }
@@ -322,7 +300,7 @@ impl Neighbors {
             };
         }
 
-        let present = concern.harm.gauge.find(flow, *began + DELAY, now);
+        let present = concern.harm.reference.find(flow, *began + DELAY, now);
         match present.filter(|harm| harm.is_certain) {
             None => Effect::Unknown,
             Some(harm) if !self.is_new(&harm) => Effect::Usual,

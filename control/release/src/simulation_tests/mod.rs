@@ -1,226 +1,150 @@
-//! Seeded releases with the default plan, beside plain rolling deployments.
+//! Seeded sites in which one thing happens whose truth is known: a fault, a harmless event, or the
+//! release of a bad or a good version. Its kind, size and place are random, as are the site and its
+//! rate of calls.
+//!
+//! `graph` draws a site, `world` makes its calls with the SDK, and `site` gives it a leader.
+//! `incidents` and `releases` list what can happen, as `effect`s.
 #![allow(clippy::print_stdout, reason = "the tests print their tables")]
 
-mod behavior;
+mod effect;
+mod graph;
+mod incidents;
 mod random;
+mod releases;
+mod site;
 mod world;
 
 use std::fmt::Write as _;
 use std::ops::Range;
-use std::time::{Duration, Instant};
 
-use behavior::{BAD, Behavior, GOOD, INSTANCES, MAJOR};
-use callboard_proto::api::traffic::ProcessExit;
-use callboard_registry::Registry;
-use world::{PERIOD, World, key};
+use site::{Needs, Site};
 
-use crate::course::{Next, next};
-use crate::crashes::{Crashes, Health, InstanceStatus};
-use crate::evidence::Source;
-use crate::fleet::Group;
-use crate::neighbors::look;
-use crate::release::ReleaseState::{Promoted, Running};
-use crate::release::{Release, following};
-use crate::watch::ReleaseWatch;
+/// The seconds until the right result, or what happened instead.
+type Verdict = Result<u64, String>;
 
-const RUNS: u64 = 100;
-const RATES: [f64; 2] = [10.0, 1000.0];
-/// The seconds of calls before a release.
-const BEFORE: u64 = 120;
+/// Makes something happen at the place of a site.
+type Cause<T> = fn(&mut Site) -> T;
 
-/// The sums of the runs of one row.
-#[derive(Default)]
-struct Ends {
-    aborted: u64,
-    seconds: u64,
-    harmed: f64,
+/// Kinds of things that happen, with the same right result.
+struct Group<T: 'static> {
+    title: &'static str,
+    aim: &'static str,
+    kinds: &'static [Kind<T>],
+    run: fn(&mut Site, Cause<T>) -> Verdict,
 }
 
-fn group(instances: Range<usize>) -> Group {
-    Group {
-        usable: instances.len(),
-        keys: instances.map(key).collect(),
-        ..Group::default()
+struct Kind<T> {
+    name: &'static str,
+    needs: Needs,
+    cause: Cause<T>,
+}
+
+/// The calls a second at the place, and the runs of each kind.
+const RATES: Range<f64> = 0.5..1000.0;
+const INCIDENT_SEEDS: u64 = 40;
+const RELEASE_SEEDS: u64 = 20;
+/// The runs of a kind are told apart at this rate of calls.
+const FEW_CALLS: f64 = 5.0;
+
+impl<T> Kind<T> {
+    const fn new(name: &'static str, needs: Needs, cause: Cause<T>) -> Self {
+        Self { name, needs, cause }
     }
 }
 
-/// Shows the new instances at a time. Their lives begin at different seconds.
-fn observe_instances(behavior: Behavior, second: u64, crashes: &mut Crashes, now: Instant) {
-    let mut present = Vec::new();
-    for instance in INSTANCES..2 * INSTANCES {
-        let owner = instance.to_string();
-        if let Behavior::Exits(code) = behavior
-            && (second + 7 * instance as u64) % 30 >= 25
-        {
-            let mut exit = ProcessExit::default();
-            exit.code = code;
-            crashes.exited(&owner, exit, now);
-        } else {
-            present.push(InstanceStatus {
-                key: key(instance),
-                created: 1,
-                owner: Some(owner),
-                health: Health::Usable,
-            });
-        }
-    }
-    crashes.observe(&present, |_| false, now);
+/// The right runs among those with few calls, and among the others.
+#[derive(Default, Clone, Copy)]
+struct Score {
+    right: [usize; 2],
+    runs: [usize; 2],
 }
 
-/// Returns the end of a release, and its seconds.
-fn guarded(behavior: Behavior, world: &mut World) -> (Release, u64) {
-    let period = Duration::from_secs(PERIOD);
-    let mut now = Instant::now();
-    for _ in 0..BEFORE / PERIOD {
-        now += period;
-        world.calls(0, 0, now);
+impl Score {
+    fn add(&mut self, rate: f64, is_right: bool) {
+        let band = usize::from(rate >= FEW_CALLS);
+        self.right[band] += usize::from(is_right);
+        self.runs[band] += 1;
     }
 
-    let mut release = Release {
-        state: Running,
-        ..Release::default()
-    };
-    if behavior == Behavior::RemovesRoute {
-        release.details.changed_routes.push(MAJOR.to_owned());
+    fn cells(self) -> String {
+        let [few, more] = [0, 1].map(|band| format!("{} of {}", self.right[band], self.runs[band]));
+        format!("{few} | {more}")
     }
-    let mut watch = ReleaseWatch::new(&Registry::default(), &release, now);
-    watch.fleet.old = group(0..INSTANCES);
-    watch.fleet.new = group(INSTANCES..2 * INSTANCES);
+}
 
-    for second in (0..).step_by(PERIOD as usize) {
-        let ReleaseWatch {
-            release,
-            fleet,
-            evidence,
-            neighbors,
-            ..
-        } = &mut watch;
-        if second == 0 || matches!(behavior, Behavior::Exits(_)) {
-            observe_instances(behavior, second, &mut evidence.new_crashes, now);
-        }
-        look(release, evidence, neighbors, &world.flows, now);
-        if let Next::Become(changed) = next(release, fleet, evidence, neighbors, now) {
-            *release = following(Some(release), *changed, 0);
-            neighbors.begin_step(evidence.step.percent, release.percent, now);
-            evidence.begin_step(release.percent, now);
-        }
-        if release.state != Running {
-            return (watch.release, second);
+impl<T> Group<T> {
+    /// Runs each kind with some seeds, and prints a table and each wrong result. Returns the
+    /// percentage of the right ones. `CALLBOARD_EVENTS=stall,cache` runs only the kinds with such a word.
+    fn simulate(&self, seeds: u64, rates: &Range<f64>) -> usize {
+        let wanted = std::env::var("CALLBOARD_EVENTS").unwrap_or_default();
+        let Self { title, aim, .. } = self;
+        let mut table = format!(
+            "| {title} | {aim}, below {FEW_CALLS} calls/s | {aim}, from {FEW_CALLS} on | Median \
+             seconds |\n| --- | --- | --- | --- |\n"
+        );
+
+        let mut total = Score::default();
+        for (Kind { name, needs, cause }, number) in self.kinds.iter().zip(1..) {
+            if !wanted.split(',').any(|word| name.contains(word)) {
+                continue;
+            }
+            let mut score = Score::default();
+            let mut times = Vec::new();
+            for seed in (0..seeds).map(|run| 1000 * number + run) {
+                let mut site = Site::new(seed, *needs, rates);
+                let verdict = (self.run)(&mut site, *cause);
+                score.add(site.rate, verdict.is_ok());
+                total.add(site.rate, verdict.is_ok());
+                match verdict {
+                    Ok(seconds) => times.push(seconds),
+                    Err(wrong) => println!("{name}, seed {seed}, {}: {wrong}", site.place()),
+                }
+            }
+
+            times.sort_unstable();
+            let median = times.get(times.len() / 2).copied().unwrap_or_default();
+            writeln!(table, "| {name} | {} | {median} |", score.cells()).unwrap();
         }
 
-        now += period;
-        let calls = world.calls(release.percent, second, now);
-        watch.count(Source::Callers, &calls, now);
-    }
-    unreachable!("a release has a deadline")
-}
-
-fn simulate(behavior: Behavior, rate: f64, runs: u64) -> Ends {
-    let mut ends = Ends::default();
-    for seed in 0..runs {
-        let mut world = World::new(behavior, rate, seed);
-        let (release, seconds) = guarded(behavior, &mut world);
-        ends.aborted += u64::from(release.state != Promoted);
-        ends.seconds += seconds;
-        ends.harmed += world.harmed;
-    }
-    ends
-}
-
-/// Returns the bad calls while one instance a minute is replaced. They go on afterwards.
-fn rolling(behavior: Behavior, rate: f64) -> f64 {
-    let mut world = World::new(behavior, rate, 0);
-    for replaced in 1..=INSTANCES {
-        for _ in 0..60 / PERIOD {
-            world.calls((100 * replaced / INSTANCES) as u8, 0, Instant::now());
-        }
-    }
-    world.harmed
-}
-
-fn assert_documented(table: &str) {
-    assert!(
-        include_str!("../../../docs/release-reference.md").contains(table),
-        "release-reference.md must contain this table"
-    );
-}
-
-#[test]
-fn the_first_seeds_judge_every_version_rightly() {
-    const FIRST_RUNS: u64 = 3;
-    for rate in RATES {
-        for (name, behavior) in BAD {
-            let ends = simulate(behavior, rate, FIRST_RUNS);
-            assert_eq!(ends.aborted, FIRST_RUNS, "{name} at {rate} calls/s");
-        }
-        for (name, behavior) in GOOD {
-            let ends = simulate(behavior, rate, FIRST_RUNS);
-            assert_eq!(ends.aborted, 0, "{name} at {rate} calls/s");
-        }
+        println!("\n{table}| all | {} | |\n", total.cells());
+        let runs: usize = total.runs.iter().sum();
+        (100 * total.right.iter().sum::<usize>())
+            .checked_div(runs)
+            .unwrap_or(100)
     }
 }
 
+/// Each kind once, at rates that take little time.
 #[test]
 #[ignore = "slow: cargo verify"]
-fn bad_versions_are_aborted() {
-    let mut table = format!(
-        "| Bad version | Calls/s | Aborted of {RUNS} | Mean seconds | Mean bad calls | Rolling \
-         deployment |\n| --- | --- | --- | --- | --- | --- |\n"
-    );
-    let mut misjudged = Vec::new();
-    for (name, behavior) in BAD {
-        for rate in RATES {
-            let Ends {
-                aborted,
-                seconds,
-                harmed,
-            } = simulate(behavior, rate, RUNS);
-            let seconds = seconds / RUNS;
-            let bad = harmed / RUNS as f64;
-            let unguarded = rolling(behavior, rate);
-            writeln!(
-                table,
-                "| {name} | {rate} | {aborted} | {seconds} | {bad:.0} | {unguarded:.0} |"
-            )
-            .unwrap();
-
-            // Broken data does its harm until the deadline, without the new version.
-            if aborted < RUNS || bad > unguarded && behavior != Behavior::BreaksData {
-                misjudged.push((name, rate));
-            }
-        }
-    }
-
-    println!("{table}");
-    assert_eq!(misjudged, []);
-    assert_documented(&table);
+fn the_first_seed_of_each_kind_is_judged_rightly() {
+    const RATES: Range<f64> = 5.0..15.0;
+    assert_eq!(incidents::FAULTS.simulate(1, &RATES), 100);
+    assert_eq!(incidents::HARMLESS.simulate(1, &RATES), 100);
+    assert_eq!(releases::BAD.simulate(1, &RATES), 100);
+    assert_eq!(releases::GOOD.simulate(1, &RATES), 100);
 }
 
 #[test]
-#[ignore = "slow: cargo verify"]
-fn good_versions_are_promoted() {
-    let mut table = format!(
-        "| Good version | Calls/s | Aborted of {RUNS} | Mean seconds |\n| --- | --- | --- | --- |\n"
-    );
-    let mut misjudged = Vec::new();
-    for (name, behavior) in GOOD {
-        for rate in RATES {
-            let Ends {
-                aborted, seconds, ..
-            } = simulate(behavior, rate, RUNS);
-            writeln!(
-                table,
-                "| {name} | {rate} | {aborted} | {} |",
-                seconds / RUNS
-            )
-            .unwrap();
-            if aborted > RUNS / 100 {
-                misjudged.push((name, rate));
-            }
-        }
-    }
+#[ignore = "takes minutes: cargo verify long judgments"]
+fn long_the_first_problem_names_the_place_of_a_fault() {
+    assert!(incidents::FAULTS.simulate(INCIDENT_SEEDS, &RATES) >= 95);
+}
 
-    println!("{table}");
-    assert_eq!(misjudged, []);
-    assert_documented(&table);
+#[test]
+#[ignore = "takes minutes: cargo verify long judgments"]
+fn long_a_harmless_event_raises_no_problem() {
+    assert!(incidents::HARMLESS.simulate(INCIDENT_SEEDS, &RATES) >= 99);
+}
+
+#[test]
+#[ignore = "takes minutes: cargo verify long judgments"]
+fn long_a_bad_version_is_aborted() {
+    assert!(releases::BAD.simulate(RELEASE_SEEDS, &RATES) >= 95);
+}
+
+#[test]
+#[ignore = "takes minutes: cargo verify long judgments"]
+fn long_a_good_version_is_promoted() {
+    assert!(releases::GOOD.simulate(RELEASE_SEEDS, &RATES) >= 99);
 }

@@ -1,301 +1,396 @@
-//! The calls of `shop` → `web` → `stock`, in periods of five seconds.
+//! Makes the calls of a graph one by one, through the SDK's balancers, logs and summaries.
 //!
-//! Both versions of `web` fail 0.2 % of their calls anyway, and answer 2 % with status 404.
-//! Latencies are log-normal around 20 ms.
+//! A call and those that it causes are worked out at once, and each ends at its own time.
 
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use callboard_diagnosis::traffic::{Flow, FlowName, Outcomes, Relation};
-use callboard_proto::api::traffic::{
-    EjectionCause, EndpointCalls, FailureCount, RouteCalls, RouteTimes, ServiceCalls,
-};
+use callboard::balance::{Balancer, BalancerSettings, Outcome, PickGuard, PickRequest, Policy};
+use callboard::client::SimulatedReporter;
+use callboard::endpoint::{Clock, Ejection, Endpoint};
+use callboard::error::Rejection;
+use callboard::http::StatusCode;
+use callboard::watch::Snapshot;
+use callboard_proto::api::traffic::{ComparedService, EdgeState, TrafficSummary};
 use fastrand::Rng;
 
-use super::behavior::{Behavior, INSTANCES, ROUTES, Version};
-use super::random::{binomial, normal};
-use crate::crashes::InstanceKey;
+use super::effect::{Change, Effect, Instances, Manner, Outsider, Source};
+use super::graph::Graph;
+use super::random::{gap, normal};
 
-/// The seconds between two reports.
-pub(super) const PERIOD: u64 = 5;
-/// As in the SDK, an instance is ejected if it loses this share more than its peers, after this
-/// many bad calls, for a time that doubles up to this many periods.
-const EJECTED_LOSS: f64 = 0.29;
-const EJECTED_CALLS: f64 = 5.0;
-const EJECTED_PERIODS_MAX: u32 = 6;
-/// The steps of the history.
-const STEPS: usize = 60;
+/// The seconds between two summaries of a process.
+const PERIOD: u64 = 5;
+/// How long a service waits for another, in milliseconds.
+const TIMEOUT_MS: f64 = 20_000.0;
+pub(super) const NODE: &str = "n1";
 
 pub(super) struct World {
-    behavior: Behavior,
-    rate: f64,
-    random: Rng,
-    outage_begins: u64,
-    /// The old ones first.
-    ejections: [Ejection; 2 * INSTANCES],
-    served: f64,
-    /// The calls that the new version has harmed.
-    pub(super) harmed: f64,
-    /// Those to `shop`, `stock`, `web`, and each route of `web`.
-    pub(super) flows: Vec<Flow>,
+    pub(super) graph: Graph,
+    pub(super) random: Rng,
+    pub(super) sources: Vec<Source>,
+    pub(super) effects: Vec<Effect>,
+    /// How long visitors wait, in milliseconds.
+    pub(super) patience_ms: f64,
+    /// The service with two versions, and the new one's share of its calls.
+    release: Option<(usize, u8)>,
+    /// The calls that the new version has had.
+    pub(super) at_new: f64,
+    pub(super) second: u64,
+    clock: Clock,
+    now_us: u64,
+    /// By their time, and then their order.
+    events: BTreeMap<(u64, u64), Event>,
+    scheduled: u64,
+    /// One for each service, and then one for each outsider.
+    processes: Vec<Process>,
 }
 
-#[derive(Clone, Copy, Default)]
-struct Ejection {
-    bad_calls: f64,
-    periods: u32,
-    periods_left: u32,
-}
-
-/// The calls of a period, as the history counts them.
 #[derive(Default)]
-struct Period {
-    routes: [Outcomes; ROUTES.len()],
-    at_new: f64,
+struct Process {
+    reporter: SimulatedReporter,
+    phase: u64,
+    /// By service: the balancers of its old and its new instances.
+    balancers: BTreeMap<usize, [Balancer; 2]>,
 }
 
-pub(super) fn key(instance: usize) -> InstanceKey {
-    (instance.to_string(), "web".to_owned())
+enum Event {
+    Begins(Source),
+    Ends(Box<PickGuard>, End),
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum End {
+    Status(u16),
+    WrongBody,
+    Refused,
+    Denied,
+    TimedOut,
+    Cancelled,
+}
+
+pub(super) fn name(service: usize) -> String {
+    format!("s{service}")
+}
+
+/// The IDs of the instances of one version.
+pub(super) fn instances(graph: &Graph, service: usize, is_new: bool) -> Vec<String> {
+    let version = if is_new { "new" } else { "old" };
+    let numbers = 0..graph.instances[service];
+    numbers.map(|number| format!("{version}{number}")).collect()
+}
+
+fn is_new(endpoint: &Endpoint) -> bool {
+    endpoint.id().starts_with("new")
 }
 
 impl World {
-    pub(super) fn new(behavior: Behavior, rate: f64, seed: u64) -> Self {
-        let wholes = [
-            (Relation::Caller, "shop", None),
-            (Relation::OwnCalls, "stock", None),
-            (Relation::Itself, "web", None),
-        ];
-        let routes = ROUTES.map(|(route, _)| (Relation::Itself, "web", Some(route.to_owned())));
-        let flows = wholes
-            .into_iter()
-            .chain(routes)
-            .map(|(relation, service, route)| Flow {
-                name: FlowName {
-                    relation,
-                    service: service.to_owned(),
+    /// `visitors` is their number a second.
+    pub(super) fn new(graph: Graph, visitors: f64, mut random: Rng) -> Self {
+        // The SDK draws the lengths of ejections.
+        fastrand::seed(random.u64(..));
+        let processes = (0..graph.instances.len() + 2).map(|_| Process {
+            phase: random.u64(..PERIOD),
+            ..Process::default()
+        });
+        let routes = graph.routes.iter().enumerate();
+        let sources = routes
+            .filter(|(_, it)| it.visitors > 0.0)
+            .map(|(route, it)| {
+                Source::new(
+                    Outsider::Edge,
                     route,
-                },
-                steps: Vec::new(),
-                earlier: Outcomes::default(),
+                    visitors * it.visitors,
+                    Manner::Ordinary,
+                )
             });
 
-        let mut random = Rng::with_seed(seed);
         Self {
-            behavior,
-            rate,
-            outage_begins: random.u64(PERIOD..300),
+            sources: sources.collect(),
+            processes: processes.collect(),
+            graph,
             random,
-            ejections: Default::default(),
-            served: 0.0,
-            harmed: 0.0,
-            flows: flows.collect(),
+            effects: Vec::new(),
+            patience_ms: 30_000.0,
+            release: None,
+            at_new: 0.0,
+            second: 0,
+            clock: Clock::manual(),
+            now_us: 0,
+            events: BTreeMap::new(),
+            scheduled: 0,
         }
     }
 
-    /// Makes the calls of the period that begins at a `second` of the release, and reports them.
-    pub(super) fn calls(&mut self, percent: u8, second: u64, reported: Instant) -> ServiceCalls {
-        let outage = match self.behavior {
-            Behavior::DependencyFails(share, seconds)
-                if (self.outage_begins..self.outage_begins + seconds).contains(&second) =>
-            {
-                share
+    /// Lets a second pass, and returns the summaries that are due then.
+    pub(super) fn tick(&mut self) -> Vec<TrafficSummary> {
+        for source in self.sources.clone() {
+            let mut at = gap(&mut self.random, source.rate);
+            while at < 1.0 {
+                self.schedule(1000.0 * at, Event::Begins(source));
+                at += gap(&mut self.random, source.rate);
             }
-            _ => 0.0,
+        }
+
+        self.second += 1;
+        let end_us = self.second * 1_000_000;
+        while let Some(next) = self.events.first_entry().filter(|it| it.key().0 < end_us) {
+            let ((at_us, _), event) = next.remove_entry();
+            self.advance(at_us);
+            match event {
+                Event::Begins(source) => self.begin(source),
+                Event::Ends(picked, end) => finish(*picked, end),
+            }
+        }
+        self.advance(end_us);
+
+        let due = (0..self.processes.len())
+            .filter(|it| self.processes[*it].phase == self.second % PERIOD);
+        let due: Vec<_> = due.collect();
+        due.into_iter()
+            .map(|process| self.summarize(process))
+            .collect()
+    }
+
+    /// Makes one call now.
+    pub(super) fn begin(&mut self, source: Source) {
+        let caller = self.graph.instances.len() + source.caller as usize;
+        let patience_ms = match source.manner {
+            Manner::Cancels(ms) if self.random.f64() < 0.8 => ms * self.random.f64(),
+            _ => self.patience_ms,
         };
-        let versions = [false, true].map(|is_new| Version {
-            behavior: self.behavior,
-            is_new,
-            load: f64::from(percent) / 100.0,
-            served: self.served,
-            outage,
-        });
+        let (end, _) = self.call(caller, source.route, source.manner, patience_ms);
 
-        let mut report = ServiceCalls::default();
-        let mut period = Period::default();
-        for (instance, calls) in self
-            .balance(versions, percent)
-            .into_iter()
-            .enumerate()
-            .filter(|(_, calls)| *calls > 0.0)
+        // The page has moved to the first route.
+        if end == End::Status(301) {
+            self.call(caller, 0, source.manner, patience_ms);
+        }
+    }
+
+    /// Gives the new version of a service a share of the calls. A version without one is held back.
+    pub(super) fn split(&mut self, service: usize, percent: u8) {
+        self.release = Some((service, percent));
+        let endpoints = self.endpoints(service);
+        for balancers in self
+            .processes
+            .iter()
+            .filter_map(|it| it.balancers.get(&service))
         {
-            let mut row = self.serve(versions[instance / INSTANCES], calls, &mut period);
-            (row.node, row.id) = key(instance);
-            row.ejected =
-                (self.ejections[instance].periods_left > 0).then_some(EjectionCause::Outlier);
-            report.endpoints.push(row);
-        }
-        for ((route, _), outcomes) in ROUTES.iter().zip(period.routes) {
-            let mut row = RouteCalls::default();
-            row.route = (*route).to_owned();
-            row.calls = outcomes.calls as u64;
-            report.routes.push(row);
-        }
-
-        self.served += period.at_new;
-        self.record(&period, outage, reported);
-        report
-    }
-
-    /// The calls to each instance. Those that an ejected one loses go to the other version.
-    fn balance(&mut self, versions: [Version; 2], percent: u8) -> [f64; 2 * INSTANCES] {
-        let all = self.rate * PERIOD as f64;
-        let to_new = binomial(&mut self.random, all, versions[1].load);
-        let mut calls = [0.0; 2 * INSTANCES];
-        for (instances, mut left) in calls.chunks_mut(INSTANCES).zip([all - to_new, to_new]) {
-            for (position, calls) in instances.iter_mut().enumerate() {
-                *calls = binomial(&mut self.random, left, 1.0 / (INSTANCES - position) as f64);
-                left -= *calls;
+            let last = balancers[0].snapshot();
+            let next = Arc::new(last.next(endpoints.clone(), last.index() + 1));
+            for balancer in balancers {
+                balancer.publish(Arc::clone(&next));
             }
         }
-
-        let [old_loss, new_loss] = versions.map(Version::loss);
-        for (instance, ejection) in self.ejections.iter_mut().enumerate() {
-            let loss = if instance < INSTANCES {
-                old_loss - new_loss
-            } else {
-                new_loss - old_loss
-            };
-            // A version that is held back is no peer.
-            if loss < EJECTED_LOSS || !(1..100).contains(&percent) {
-                *ejection = Ejection::default();
-                continue;
-            }
-
-            let admitted = ejection.admit(calls[instance], loss);
-            calls[(instance + INSTANCES) % (2 * INSTANCES)] += calls[instance] - admitted;
-            calls[instance] = admitted;
-        }
-        calls
     }
 
-    fn serve(&mut self, version: Version, all: f64, period: &mut Period) -> EndpointCalls {
-        let mut row = EndpointCalls::default();
-        let mut sum = Outcomes::default();
-        let mut calls_left = all;
-        let mut share_left = 1.0;
-        for ((route, share), of_route) in ROUTES.into_iter().zip(&mut period.routes) {
-            let calls = binomial(&mut self.random, calls_left, share / share_left + 1e-9);
-            calls_left -= calls;
-            share_left -= share;
-            if calls > 0.0 {
-                let outcomes = self.serve_route(version, version.name_of(route), calls, &mut row);
-                of_route.add(&outcomes);
-                sum.add(&outcomes);
-            }
+    /// Tells all callers what a receipt says about a service.
+    pub(super) fn compare(&self, service: usize, compared: &ComparedService) {
+        for [old, _] in self
+            .processes
+            .iter()
+            .filter_map(|it| it.balancers.get(&service))
+        {
+            SimulatedReporter::set_compared(&old.snapshot(), Some(compared));
         }
-
-        if version.is_new {
-            period.at_new += all;
-            let harms_all = matches!(
-                self.behavior,
-                Behavior::Slower(_) | Behavior::BreaksCaller | Behavior::OwnCallsFail
-            );
-            self.harmed += if harms_all { all } else { 0.0 };
-        }
-        row.calls = all as u64;
-        row.errors = sum.failed as u64;
-        row.typical_us = typical_us(&sum);
-        row
     }
 
-    fn serve_route(
+    fn percent(&self, service: usize) -> u8 {
+        let release = self.release.filter(|(released, _)| *released == service);
+        release.map_or(0, |(_, percent)| percent)
+    }
+
+    fn endpoints(&self, service: usize) -> Vec<Endpoint> {
+        let percent = self.percent(service);
+        let versions = [(false, percent < 100), (true, percent > 0)].into_iter();
+        let called = versions.filter(|(_, has_calls)| *has_calls);
+        let ids = called.flat_map(|(is_new, _)| instances(&self.graph, service, is_new));
+        ids.map(|id| Endpoint::new(&id, "127.0.0.1", 1).on_node(NODE))
+            .collect()
+    }
+
+    fn pick(&mut self, caller: usize, service: usize) -> PickGuard {
+        if !self.processes[caller].balancers.contains_key(&service) {
+            let empty =
+                Snapshot::empty_with(&name(service), Ejection::default(), self.clock.clone());
+            let snapshot = Arc::new(empty.next(self.endpoints(service), 1));
+            let balancers = [false, true].map(|of_new| {
+                let settings = BalancerSettings::new(Policy::default());
+                let settings = settings.only(&of_new.to_string(), move |it| is_new(it) == of_new);
+                Balancer::with_seed(settings, Arc::clone(&snapshot), self.random.u64(..))
+            });
+            self.processes[caller].balancers.insert(service, balancers);
+        }
+
+        let percent = self.percent(service);
+        let balancers = &self.processes[caller].balancers[&service];
+        let mut to_new = self.random.u8(..100) < percent;
+
+        // Each version stands in for the other.
+        let snapshot = balancers[0].snapshot();
+        if (1..100).contains(&percent) && snapshot.ejected_len() > 0 {
+            let mut members = snapshot
+                .members()
+                .iter()
+                .filter(|it| is_new(it.endpoint()) == to_new);
+            to_new ^= members.all(|it| it.stats().is_ejected(self.clock.exact()));
+        }
+        balancers[usize::from(to_new)]
+            .pick(&PickRequest::any())
+            .unwrap()
+    }
+
+    /// Returns how the call ends for its caller, and its milliseconds.
+    fn call(
         &mut self,
-        version: Version,
-        route: &str,
-        calls: f64,
-        row: &mut EndpointCalls,
-    ) -> Outcomes {
-        let random = &mut self.random;
-        let (chance, own_status) = version.difference_on(route);
-        let own = binomial(random, calls, chance);
-        let common = binomial(random, calls - own, version.outage.max(0.002));
-        let not_found = binomial(random, calls - own - common, 0.02);
-        let good = calls - own - common - not_found;
-        self.harmed += own;
+        caller: usize,
+        route: usize,
+        manner: Manner,
+        patience_ms: f64,
+    ) -> (End, f64) {
+        let service = self.graph.routes[route].service;
+        let mut picked = self.pick(caller, service);
+        let changes = self.changes(route, picked.endpoint());
+        self.at_new += f64::from(u8::from(is_new(picked.endpoint())));
 
-        let mut outcomes = Outcomes {
-            calls,
-            timed: good,
-            logarithms: good * version.typical_ms(route).ln() + good.sqrt() * normal(random),
-            ..Outcomes::default()
-        };
-        let mut times = RouteTimes::default();
-        times.route = route.to_owned();
-        times.successes = good as u64;
-        times.typical_us = typical_us(&outcomes);
-
-        for (status, calls) in [
-            (own_status, own),
-            (Some(503), common),
-            (Some(404), not_found),
-        ] {
-            match status {
-                None => times.overdue = calls as u64,
-                Some(500..) => outcomes.failed += calls,
-                Some(400..) => outcomes.rejected += calls,
-                Some(_) => {}
-            }
-            if let Some(status) = status.filter(|_| calls > 0.0) {
-                row.bad_calls.push(FailureCount::new(
-                    format!("status {status}"),
-                    route.to_owned(),
-                    calls as u64,
-                ));
-            }
+        let mut path = self.graph.routes[route].path.clone();
+        if matches!(manner, Manner::Scans) {
+            path.extend((0..4).map(|_| self.random.lowercase()));
+        } else if changes.iter().any(|it| matches!(it, Change::Renamed)) {
+            path.push_str("-next.js");
         }
-        row.routes.push(times);
-        outcomes
+        SimulatedReporter::begin(&mut picked, "GET", &path);
+
+        let (mut end, mut ms) = match manner {
+            Manner::Gets(status) => (End::Status(status), 1.0),
+            Manner::Scans => (End::Status(404), 1.0),
+            Manner::Denied => (End::Denied, 1.0),
+            Manner::Ordinary | Manner::Cancels(_) => self.serve(route, &changes),
+        };
+        if ms > patience_ms {
+            let is_service = caller < self.graph.instances.len();
+            end = if is_service {
+                End::TimedOut
+            } else {
+                End::Cancelled
+            };
+            ms = patience_ms;
+        }
+        self.schedule(ms, Event::Ends(Box::new(picked), end));
+        (end, ms)
     }
 
-    fn record(&mut self, period: &Period, outage: f64, reported: Instant) {
-        let mut web = Outcomes::default();
-        for route in &period.routes {
-            web.add(route);
+    fn changes(&self, route: usize, endpoint: &Endpoint) -> Vec<Change> {
+        let here = self.effects.iter().filter(|effect| {
+            let is_instance = match effect.instances {
+                Instances::All => true,
+                Instances::First => endpoint.id() == "old0",
+                Instances::Old => !is_new(endpoint),
+                Instances::New => is_new(endpoint),
+            };
+            let is_route = effect.route.is_none_or(|it| it == route);
+            effect.service == self.graph.routes[route].service && is_route && is_instance
+        });
+        here.map(|effect| effect.change).collect()
+    }
+
+    fn serve(&mut self, number: usize, changes: &[Change]) -> (End, f64) {
+        let route = self.graph.routes[number].clone();
+        let mut ms = route.median_ms * (route.spread * normal(&mut self.random)).exp();
+        let mut end = End::Status(200);
+        if self.random.f64() < route.not_found {
+            end = End::Status(404);
+        } else if self.random.f64() < route.failing {
+            end = End::Status(500);
         }
 
-        let mut shop = web;
-        let mut stock = Outcomes {
-            failed: binomial(&mut self.random, web.calls, outage.max(0.002)),
-            ..web
-        };
-        match self.behavior {
-            Behavior::BreaksCaller => shop.failed += period.at_new,
-            Behavior::OwnCallsFail => stock.failed += period.at_new,
-            _ => {}
-        }
-
-        for (flow, step) in self
-            .flows
-            .iter_mut()
-            .zip([shop, stock, web].into_iter().chain(period.routes))
-        {
-            if flow.steps.len() == STEPS {
-                let (_, oldest) = flow.steps.remove(0);
-                flow.earlier.add(&oldest);
+        for change in changes {
+            match *change {
+                Change::RefusesConnections => return (End::Refused, 1.0),
+                Change::Status(status, share) if self.random.f64() < share => {
+                    return (End::Status(status), 1.0);
+                }
+                Change::Caches(share) if self.random.f64() < share => return (end, 0.5),
+                Change::WrongBody if end == End::Status(200) => end = End::WrongBody,
+                Change::AlsoCalls(called, times) => {
+                    for _ in 0..times {
+                        self.call(route.service, called, Manner::Ordinary, TIMEOUT_MS);
+                    }
+                }
+                _ => {}
             }
-            flow.steps.push((reported, step));
         }
+
+        for called in route.calls {
+            if !matches!(end, End::Status(200) | End::WrongBody) {
+                break;
+            }
+            let (result, called_ms) =
+                self.call(route.service, called, Manner::Ordinary, TIMEOUT_MS);
+            ms += called_ms;
+            let may_be_missing = self.graph.routes[called].not_found > 0.0;
+            if result != End::Status(200) && !(may_be_missing && result == End::Status(404)) {
+                end = End::Status(500);
+            }
+        }
+        (end, self.delayed(ms, changes))
+    }
+
+    fn delayed(&mut self, mut ms: f64, changes: &[Change]) -> f64 {
+        for change in changes {
+            match *change {
+                Change::Slower(factor, added_ms) => ms = factor * ms + added_ms,
+                Change::Stalls(share, added_ms) if self.random.f64() < share => ms += added_ms,
+                Change::ColdCache(keys) if self.random.f64() < (-self.at_new / keys).exp() => {
+                    ms *= 10.0;
+                }
+                _ => {}
+            }
+        }
+        ms
+    }
+
+    fn schedule(&mut self, after_ms: f64, event: Event) {
+        self.scheduled += 1;
+        let at_us = self.now_us + (1000.0 * after_ms) as u64;
+        self.events.insert((at_us, self.scheduled), event);
+    }
+
+    fn advance(&mut self, to_us: u64) {
+        self.clock
+            .advance(Duration::from_micros(to_us - self.now_us));
+        self.now_us = to_us;
+    }
+
+    fn summarize(&mut self, number: usize) -> TrafficSummary {
+        let process = &mut self.processes[number];
+        let snapshots: Vec<_> = process
+            .balancers
+            .values()
+            .map(|[old, _]| old.snapshot())
+            .collect();
+        let mut summary = process.reporter.summarize(&snapshots);
+        summary.caller = match number.checked_sub(self.graph.instances.len()) {
+            None => name(number),
+            Some(0) => "edge".to_owned(),
+            Some(_) => "batch".to_owned(),
+        };
+        summary.edge = (summary.caller == "edge").then(EdgeState::default);
+        summary.process = number.to_string();
+        summary.period_ms = 1000 * PERIOD as u32;
+        summary
     }
 }
 
-impl Ejection {
-    /// Returns the calls that an instance gets in a period, until it is ejected again.
-    fn admit(&mut self, offered: f64, loss: f64) -> f64 {
-        if self.periods_left > 0 {
-            self.periods_left -= 1;
-            return 0.0;
+fn finish(mut picked: PickGuard, end: End) {
+    match end {
+        End::Status(status) => {
+            SimulatedReporter::respond(picked, StatusCode::from_u16(status).unwrap());
         }
-
-        let bad_calls_left = (EJECTED_CALLS - self.bad_calls).max(1.0);
-        let admitted = offered.min((bad_calls_left / loss).ceil());
-        self.bad_calls += admitted * loss;
-        if admitted * loss >= bad_calls_left {
-            self.periods = (2 * self.periods).clamp(1, EJECTED_PERIODS_MAX);
-            self.periods_left = self.periods;
-        }
-        admitted
+        End::WrongBody => SimulatedReporter::respond(picked, StatusCode::OK),
+        End::Refused => picked.finish(Outcome::ConnectFailed),
+        End::Denied => picked.record_rejection(Rejection::Denied),
+        End::TimedOut => picked.timed_out(),
+        End::Cancelled => drop(picked),
     }
-}
-
-fn typical_us(calls: &Outcomes) -> Option<u32> {
-    (calls.timed > 0.0).then(|| (1000.0 * (calls.logarithms / calls.timed).exp()) as u32)
 }

@@ -97,14 +97,14 @@ fn each_kind_of_harm_that_follows_the_calls_aborts() {
                 forbidden: share,
                 ..none
             },
-            "its calls to mail are rejected on GET /a",
+            "its calls to mail fail",
         ),
         (
             &|share| Faults {
                 shop_ms: 10 * share,
                 ..none
             },
-            "calls to its caller shop take over 120 ms on GET /a",
+            "calls to its caller shop are late on GET /a",
         ),
         (&|share| Faults { old: share, ..none }, "calls to web fail"),
     ];

@@ -116,8 +116,9 @@ fn no_instance(findings: &mut Findings, service: &ServiceFacts) {
     }
 
     let wanted = targets.get(name).or(targets.first()).unwrap_or(name);
-    let remedy = match &service.near {
-        Some(near) if wanted == name => format!("did you mean {near}?"),
+    let remedy = match (&service.stopped, &service.near) {
+        (Some(last), _) if wanted == name => format!("{last} has stopped: start it again"),
+        (_, Some(near)) if wanted == name => format!("did you mean {near}?"),
         _ => format!("register one: callboard services register -name {wanted} -port PORT"),
     };
     findings.failed(Part::Service, format!("{wanted} has no instance"), remedy);

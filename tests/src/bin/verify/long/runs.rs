@@ -76,6 +76,15 @@ pub(super) fn releases() -> Outcome {
     tests("binary(=data_plane) and test(/^release_course::.*long_/)")
 }
 
+/// Without optimization, the calls of its sites would take an hour.
+pub(super) fn judgments() -> Outcome {
+    let mut command = cargo(&["test", "--quiet", "--profile", "simulation", "--lib"]);
+    command.args(["--package", "callboard-release", "simulation_tests::long_"]);
+    Ok(run(command
+        .args(["--", "--ignored", "--nocapture"])
+        .stdout(Stdio::inherit()))?)
+}
+
 pub(super) fn bridge() -> Outcome {
     install::all(
         &[],

@@ -204,6 +204,7 @@ const DEBUG: Group = Group {
                 "control/diagnosis/src",
                 "control/node/src/traffic",
                 "control/node/src/problems",
+                "sdk/src/good_calls",
                 "sdk/src/call",
                 "sdk/src/metrics",
                 "tests/data_plane/diagnosis",
@@ -221,6 +222,7 @@ const DEBUG: Group = Group {
                 "control/release/src",
                 "control/registry/src/release",
                 "control/diagnosis/src/traffic",
+                "sdk/src/good_calls",
                 "tests/data_plane/release_course",
             ],
             length_variable: None,
@@ -614,6 +616,21 @@ const SIMULATOR: Group = Group {
             minutes: 5,
             concerns: &["control/simulator", "control/*/bugs.rs", "Cargo.lock"],
             length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
+                "judgments",
+                "alarms and releases in generated sites, with one fault, event or version each",
+                runs::judgments,
+            ),
+            minutes: 15,
+            concerns: &[
+                "control/diagnosis/src/traffic",
+                "control/release/src",
+                "sdk/src/good_calls",
+                "sdk/src/endpoint*",
+            ],
+            length_variable: Some("CALLBOARD_EVENTS"),
         },
     ],
 };
