@@ -9,20 +9,25 @@ use std::time::{Duration, Instant};
 
 use callboard::{Client, Service};
 use callboard_tests::http::Http;
+use callboard_tests::port::free_port;
 use callboard_tests::process::succeed;
-use callboard_tests::{binaries, needs, tools};
+use callboard_tests::{binaries, needs, tls, tools, wait};
 use rustix::process::Signal;
 
-use self::Kind::{Harmless, Loud, Quiet};
-use self::shop::{LIMIT, Shop};
+use self::Kind::{Elected, Harmless, Loud, Quiet};
+use self::shop::{LIMIT, Shop, stop};
 
 /// How long the right result must stay.
 const STEADY: Duration = Duration::from_secs(30);
+/// The time in which new calls become usual: three summaries.
+const SETTLING: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Loud,
     Quiet,
+    /// A quiet one that a new leader must find again.
+    Elected,
     Harmless,
 }
 
@@ -151,6 +156,84 @@ const EVENTS: &[Event] = &[
         ],
     ),
     (
+        "a page slows from 0.4 to 1.2 s, and most visitors give up",
+        Quiet,
+        |shop| after_usual(shop, "reports", "slow-reports"),
+        &[
+            "critical | service frontend",
+            "cancelled by the caller on GET /report",
+        ],
+    ),
+    (
+        "a service gets slow, and the leader changes",
+        Elected,
+        |shop| shop.happen("slow"),
+        &["critical | service payment", "ms instead of"],
+    ),
+    (
+        "two services call each other, and one breaks a route",
+        Loud,
+        |shop| after_usual(shop, "tax", "no-tax"),
+        &["critical | service checkout", "GET /tax"],
+    ),
+    (
+        "a batch job floods a service",
+        Quiet,
+        flood,
+        &[
+            "critical | service payment",
+            "a rise of the calls from batch",
+            "calls of batch",
+        ],
+    ),
+    (
+        "an instance is added before a fault",
+        Quiet,
+        add_an_instance_and_fail,
+        &[
+            "critical | service payment",
+            "callboard calls payment lists",
+        ],
+    ),
+    (
+        "all instances of a service are stopped",
+        Loud,
+        stop_payment,
+        &[
+            "critical | service payment",
+            "the stop of its last instance",
+            "on n1 again",
+        ],
+    ),
+    (
+        "both edges are stopped",
+        Loud,
+        stop_both_edges,
+        &["critical | service edge", "was stopped"],
+    ),
+    (
+        "an upstream is mistyped on a laptop",
+        Loud,
+        |shop| call_ten_times(shop, "exec --service admin --upstream paymnet", "PAYMNET"),
+        &["warning | service paymnet", "no instance"],
+    ),
+    (
+        "a vendor's certificate is not trusted",
+        Loud,
+        call_a_vendor,
+        &[
+            "service vendor",
+            "certificate not trusted",
+            "give it the CA",
+        ],
+    ),
+    (
+        "a bot gets five 500s on a path that never worked",
+        Harmless,
+        |shop| shop.happen("bot"),
+        &[],
+    ),
+    (
         "a search box cancels, and long polls are abandoned",
         Harmless,
         |shop| shop.happen("search"),
@@ -194,9 +277,59 @@ fn kill_a_worker(shop: &mut Shop) {
     worker.kill();
 }
 
-fn run_a_job(shop: &mut Shop) {
-    let mut job = shop.sidecar("run --service billing --upstream payment -- node shop.mjs job");
+fn after_usual(shop: &mut Shop, usual: &str, event: &str) {
+    shop.happen(usual);
+    std::thread::sleep(SETTLING);
+    shop.happen(event);
+}
+
+fn flood(shop: &mut Shop) {
+    shop.add("run --service batch --upstream payment -- node shop.mjs batch");
+    shop.happen("slow");
+}
+
+fn add_an_instance_and_fail(shop: &mut Shop) {
+    shop.payments.push(shop.payment("third", "1"));
+    shop.until_passing("payment", 3);
+    shop.happen("tenth");
+}
+
+fn stop_payment(shop: &mut Shop) {
+    stop(std::mem::take(&mut shop.payments));
+    shop.until_shown("doctor payment", "has stopped: start it again");
+}
+
+fn stop_both_edges(shop: &mut Shop) {
+    let second = format!("edge --listen {} --route shop.test=frontend", free_port());
+    shop.edge.push(shop.sidecar(&second));
+    wait::until_true("both edges", LIMIT, || {
+        let traffic = shop.node.http.get("/v1/traffic").json();
+        traffic["Processes"]
+            .as_array()
+            .is_some_and(|all| all.len() == 2)
+    });
+    stop(std::mem::take(&mut shop.edge));
+}
+
+fn call_a_vendor(shop: &mut Shop) {
+    tls::certificates(shop.directory.path());
+    shop.add("run --service vendor --port auto --protocol tcp -- node shop.mjs vendor");
+    shop.until_passing("vendor", 1);
+    call_ten_times(
+        shop,
+        "run --service billing --upstream vendor,tls",
+        "VENDOR",
+    );
+}
+
+/// `variable` is the name of the upstream in the environment.
+fn call_ten_times(shop: &mut Shop, sidecar: &str, variable: &str) {
+    let mut job = shop.sidecar(&format!("{sidecar} -- node shop.mjs job {variable}"));
     assert!(job.wait(LIMIT).success());
+}
+
+fn run_a_job(shop: &mut Shop) {
+    call_ten_times(shop, "run --service billing --upstream payment", "PAYMENT");
     assert!(shop.output("top payment").contains("billing"));
 }
 
@@ -235,6 +368,10 @@ fn serve_with_a_panic(shop: &mut Shop) {
 fn try_event(&(_, kind, cause, parts): &Event) -> Result<String, String> {
     let mut shop = Shop::open();
     cause(&mut shop);
+    if kind == Elected {
+        shop.until_shown("status", "critical");
+        shop = shop.elected();
+    }
     let caused = Instant::now();
     // The aim for a loud one is 10 s, on a machine that has nothing else to do.
     let limit = if kind == Loud { LIMIT / 4 } else { LIMIT };

@@ -3,6 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import http from "node:http";
+import https from "node:https";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -41,20 +42,28 @@ const passOn = async (port, path) => ((await get(port, path)) === 200 ? 200 : 50
 const handlers = {
   frontend(path) {
     if (path === "/search") return sleep(300, 200);
+    if (path === "/report") return sleep(is("slow-reports") ? 1200 : 400, 200);
+    if (path === "/legacy") return 500;
     if (path === "/poll") return sleep(25_000, 200);
     return ["/cart", "/order"].includes(path) ? passOn(process.env.CHECKOUT_PORT, path) : 404;
   },
-  checkout: (path) => (is("orders") && path === "/order" ? 500 : passOn(process.env.PAYMENT_PORT, "/pay")),
+  checkout(path) {
+    if (path === "/tax") return is("no-tax") ? 500 : 200;
+    return is("orders") && path === "/order" ? 500 : passOn(process.env.PAYMENT_PORT, "/pay");
+  },
   async payment() {
     requests += 1;
     if (is(name) || name === "broken" || (is("tenth") && requests % 10 === 0)) return 500;
     if (is("key")) return 401;
+    if (is("tax") || is("no-tax")) return passOn(process.env.CHECKOUT_PORT, "/tax");
     if (is("late")) return sleep(2000, 500);
     if (is("slow")) await sleep(1200);
     if (is("hang")) await sleep(600_000);
     return count();
   },
 };
+
+let legacyCalls = 0;
 
 function visit(port) {
   const tick = requests++;
@@ -63,6 +72,8 @@ function visit(port) {
     get(port, "/", undefined, tick % 2 ? "192.0.2.1" : "other.test");
   }
   if (is("night")) return;
+  if (is("reports") || is("slow-reports")) get(port, "/report", AbortSignal.timeout(tick % 4 ? 1000 : 4000));
+  if (is("bot") && tick % 10 === 0 && legacyCalls++ < 5) get(port, "/legacy");
 
   for (let more = is("rush") ? 4 : 1; more > 0; more--) get(port, tick % 40 === 39 ? "/order" : "/cart");
   if (is("search") && tick % 5 === 0) get(port, "/search", AbortSignal.timeout(tick % 25 ? 150 : 4000));
@@ -72,7 +83,12 @@ function visit(port) {
 if (part === "visitors") {
   setInterval(visit, 100, name);
 } else if (part === "job") {
-  for (let call = 0; call < 10; call++) await get(process.env.PAYMENT_PORT, "/pay");
+  for (let call = 0; call < 10; call++) await get(process.env[`${name}_PORT`], "/pay");
+} else if (part === "batch") {
+  setInterval(get, 20, process.env.PAYMENT_PORT, "/pay");
+} else if (part === "vendor") {
+  const files = { key: readFileSync("dc1-server-consul-0-key.pem"), cert: readFileSync("dc1-server-consul-0.pem") };
+  https.createServer(files, (_, response) => response.end()).listen(process.env.PORT, "127.0.0.1");
 } else {
   const server = http.createServer(async (request, response) => response.writeHead(await handlers[part](request.url)).end());
   server.listen(process.env.PORT, "127.0.0.1").keepAliveTimeout = 0;

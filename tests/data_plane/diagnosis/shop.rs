@@ -19,13 +19,14 @@ pub(super) struct Shop {
     pub(super) redis: Process,
     pub(super) node: Node,
     port: u16,
-    directory: TempDir,
+    pub(super) directory: TempDir,
 }
 
 impl Shop {
     /// Starts all parts, and lets the leader learn what is usual.
     pub(super) fn open() -> Shop {
-        let node = Node::dev();
+        let directory = tempfile::tempdir().unwrap();
+        let node = Node::durable(&directory.path().join("data"));
         let redis_port = free_port();
         let mut redis = Command::new(needs::program("redis-server"));
         redis.args([
@@ -46,7 +47,7 @@ impl Shop {
             redis: Process::start(&mut redis),
             node,
             port: free_port(),
-            directory: tempfile::tempdir().unwrap(),
+            directory,
         };
         std::fs::write(
             shop.directory.path().join("shop.mjs"),
@@ -54,7 +55,7 @@ impl Shop {
         )
         .unwrap();
         shop.happen("");
-        shop.payments = vec![shop.payment("first"), shop.payment("second")];
+        shop.payments = vec![shop.payment("first", "1"), shop.payment("second", "1")];
         shop.until_passing("payment", 2);
         for (name, called) in [("checkout", "payment"), ("frontend", "checkout")] {
             shop.add(&format!(
@@ -97,11 +98,19 @@ impl Shop {
         self.others.push(self.sidecar(arguments));
     }
 
-    pub(super) fn payment(&self, name: &str) -> Process {
+    pub(super) fn payment(&self, name: &str, version: &str) -> Process {
         self.sidecar(&format!(
-            "run --service payment --id {name} --meta version={name} --mesh --port auto \
-             --upstream redis,protocol=tcp -- node shop.mjs payment {name}"
+            "run --service payment --id {name} --meta version={version} --mesh --port auto \
+             --upstream redis,protocol=tcp --upstream checkout -- node shop.mjs payment {name}"
         ))
+    }
+
+    /// Restarts the node, which then knows as little as a new leader.
+    pub(super) fn elected(self) -> Shop {
+        Shop {
+            node: self.node.killed_and_started_in_place(),
+            ..self
+        }
     }
 
     /// Starts an edge, after it has stopped the last one.
@@ -115,12 +124,12 @@ impl Shop {
 
     /// Replaces all instances of `payment`.
     pub(super) fn deploy(&mut self, name: &str) {
-        let new = vec![self.payment(name)];
+        let new = vec![self.payment(name, name)];
         self.until_passing("payment", self.payments.len() + 1);
         stop(std::mem::replace(&mut self.payments, new));
     }
 
-    fn until_passing(&self, service: &str, count: usize) {
+    pub(super) fn until_passing(&self, service: &str, count: usize) {
         wait::until_true(service, LIMIT, || {
             let passing = self
                 .node
@@ -160,7 +169,7 @@ impl Shop {
     }
 }
 
-fn stop(processes: Vec<Process>) {
+pub(super) fn stop(processes: Vec<Process>) {
     for process in &processes {
         process.terminate();
     }

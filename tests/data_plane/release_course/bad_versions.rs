@@ -159,6 +159,14 @@ fn long_a_route_that_hangs_for_longer_than_the_steps_aborts_the_release() {
 
 #[test]
 #[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_version_that_stalls_every_tenth_call_is_aborted() {
+    let shop = Shop::open("", "stalls");
+    let parts = ["is aborted", "responds late to some calls"];
+    assert_ends(&mut shop.release(&[HALF, "-warm-up 30s"]), 8, &parts);
+}
+
+#[test]
+#[ignore = "needs Node.js: cargo verify long releases"]
 fn long_a_redirect_to_a_login_is_named() {
     let shop = Shop::open("", "asks-for-login");
     let parts = [

@@ -40,6 +40,20 @@ fn long_a_page_may_move() {
 }
 
 #[test]
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_version_may_cache_its_own_calls() {
+    let shop = Shop::open("", "caches");
+    assert_ends(&mut shop.release(&[HALF]), 0, &["is promoted"]);
+}
+
+#[test]
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_new_lookup_may_mostly_find_nothing() {
+    let shop = Shop::open("", "looks-up");
+    assert_ends(&mut shop.release(&[HALF]), 0, &["is promoted"]);
+}
+
+#[test]
 #[ignore = "needs Node.js: cargo verify"]
 fn a_removed_route_passes_with_the_flag_that_its_abort_prints() {
     let shop = Shop::open("", "no-checkout");

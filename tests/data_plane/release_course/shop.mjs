@@ -23,6 +23,10 @@ const ASSETS = {
   [`/assets/more-${special}.js`]: `export default "${special}";`,
 };
 
+let requests = 0;
+/** The calls to `stock` in the last two seconds. */
+let load = 0;
+
 // Each returns the status, and maybe the body and the headers.
 const parts = {
   front(path) {
@@ -48,12 +52,22 @@ const parts = {
       if (special === "hangs-in-checkout") await sleep(600_000);
     }
 
+    if (special === "stalls" && ++requests % 10 === 0) await sleep(3000);
+    if (special === "caches" && ++requests % 5 > 0) return [200, JSON.stringify({ price: 5 })];
+    if (special === "looks-up") await get(process.env.STOCK_PORT, `/coupons/${++requests}`);
+    if (special === "asks-six-times") for (let more = 0; more < 5; more++) get(process.env.STOCK_PORT, "/count");
+
     // It does without the stock if that fails.
     await get(process.env.STOCK_PORT, special === "calls-wrongly" ? "/count?format=new" : "/count");
     return [200, JSON.stringify(special === "renames-field" ? { cost: 5 } : { price: 5 })];
   },
 
-  stock: (path) => sleep(50, [path === "/count" && !existsSync("outage") ? 200 : 500]),
+  stock(path) {
+    if (path.startsWith("/coupons/")) return [path.endsWith("0") ? 200 : 404];
+    load += 1;
+    setTimeout(() => (load -= 1), 2000);
+    return sleep(special === "small" && load > 20 ? 1500 : 50, [path === "/count" && !existsSync("outage") ? 200 : 500]);
+  },
 };
 
 async function serve(request, response) {
@@ -68,6 +82,8 @@ async function serve(request, response) {
 if (part === "visitors") {
   let visits = 0;
   setInterval(() => get(special, visits++ % 5 < 2 ? "/checkout" : "/").catch(console.error), 200);
+} else if (part === "stranger") {
+  setInterval(() => get(process.env.STOCK_PORT, "/count").catch(console.error), 200);
 } else {
   http.createServer(serve).listen(process.env.PORT, "127.0.0.1").keepAliveTimeout = 0;
 }

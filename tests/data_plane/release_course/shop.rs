@@ -46,8 +46,13 @@ impl Shop {
 
     /// Serves five visitors a second with one version of `api`, and starts another one beside it.
     pub(super) fn open(old: &str, new: &str) -> Self {
+        Self::with_stock("", old, new)
+    }
+
+    /// The same, with something special about `stock`.
+    pub(super) fn with_stock(stock: &str, old: &str, new: &str) -> Self {
         let mut shop = Self::with_edge("web");
-        shop.deploy("stock", "1", "");
+        shop.deploy("stock", "1", stock);
         shop.deploy("api", "1", old);
         shop.deploy("web", "1", "");
 
@@ -75,14 +80,15 @@ impl Shop {
 
     /// Starts an instance, and waits until its check passes.
     pub(super) fn deploy(&mut self, service: &str, version: &str, special: &str) {
-        let upstream = match service {
+        let flags = match service {
             "web" => " --upstream api",
             "api" => " --upstream stock",
+            "stock" if special == "in-mesh" => " --mesh",
             _ => "",
         };
         let id = format!("{service}-{version}");
         let mut run = self.site.sidecar(&format!(
-            "run --service {service} --id {id} --meta version={version} --port auto{upstream} --"
+            "run --service {service} --id {id} --meta version={version} --port auto{flags} --"
         ));
         run.arg(needs::program("node"))
             .arg(script("shop.mjs"))
