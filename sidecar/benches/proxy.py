@@ -1,23 +1,24 @@
 #!/usr/bin/env python3
-"""CPU per request, requests per second, latency and memory of the sidecar beside HAProxy, nginx and Envoy.
+"""CPU per request, requests per second, latency and memory of the sidecar beside HAProxy, nginx, Envoy and its floor.
 
-    cargo build --profile dist --package callboard-sidecar
+    cargo build --profile dist --package callboard-sidecar --package callboard-floor
     cargo build --package callboard-control
-    sidecar/benches/proxy.py target/dist/callboard-sidecar --control target/debug/callboard --envoy PATH
+    sidecar/benches/proxy.py target/dist/callboard-sidecar --control target/debug/callboard --floor target/dist/callboard-floor --envoy PATH
 
 A response has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them
 alike; the tables show medians, also of the ratios within each round. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
-rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
+rule, starts a trace for each request, and has its metrics and its error log on. The floor is a bare proxy on the sidecar's libraries.
+What is not installed is left out.
 
 Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; `mtls`, calls over
 HTTP/1.1 to an instance with TLS that verifies the proxy's certificate; `inbound`, the requests of `mixed` from outside to the
-sidecar's inbound port; `two-hops`, the same through the caller's proxy and then the instance's, as with `run --port auto`; and
-`edge`, the same through an edge without TLS.
+sidecar's inbound port; `inbound-http2`; `two-hops`, the requests of `mixed` through the caller's proxy and then the instance's, as with
+`run --port auto`; and `edge`, the same through an edge without TLS.
 
-With `--instructions DIRECTORY`, the sidecars and HAProxy run under callgrind, and the table has their instructions for a request. That
-leaves out the kernel, but also most of the noise. The directory gets the profiles, for `callgrind_annotate`; it shows names if the
-sidecar was built with `CARGO_PROFILE_DIST_STRIP=false`.
+With `--instructions DIRECTORY`, the sidecars, the floor and HAProxy run under callgrind, and the table has their instructions,
+allocations and system calls for a request. That leaves out the work of the kernel, but also most of the noise. A sidecar that was built
+with `CARGO_PROFILE_DIST_STRIP=false` also gets a row for each layer: see account.py. The directory gets the profiles.
 """
 
 import argparse
@@ -36,8 +37,14 @@ import time
 import urllib.request
 from collections.abc import Callable
 
+import account
+
 BODY = "x" * 100
-TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "two-hops", "edge"]
+TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "inbound-http2", "two-hops", "edge"]
+HTTP2_TABLES = ("http2", "grpc", "inbound-http2")
+# The instructions of the sidecar as a multiple of the floor's, with the profile `dist` on x86-64. `--check` allows 5 % more.
+FLOOR_RATIOS = {"mixed": 9, "inbound": 9, "http2": 9}
+GROWTH_MAX = 1.05
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
 # The requests of `mixed`, in random order. A quarter each, independently: POST with 1 KB, a cookie of 2 KB, a chunked response.
@@ -158,7 +165,7 @@ backend web
 
 def instance(table, port, files):
     """nginx as the instance."""
-    listen = {"http2": "http2", "grpc": "http2", "mtls": "ssl"}.get(table, "")
+    listen = "http2" if table in HTTP2_TABLES else "ssl" if table == "mtls" else ""
     response = f"return 200 '{BODY}';"
     if table == "grpc":
         response = f"default_type application/grpc; add_trailer grpc-status 0 always; {response}"
@@ -187,7 +194,7 @@ def nginx(table, port, instance, files):
 
 
 def haproxy(table, port, instance, files):
-    h2 = "proto h2" if table in ("http2", "grpc") else ""
+    h2 = "proto h2" if table in HTTP2_TABLES else ""
     tls = f"ssl crt {files['shop']} ca-file {files['root']} verify required" if table == "mtls" else ""
     return HAPROXY.format(maxconn=connections_max(), port=port, instance=instance, client=h2, server=h2 or tls)
 
@@ -206,7 +213,7 @@ def envoy(table, port, instance, files):
                "circuit_breakers": {"thresholds": [many]},
                "load_assignment": {"cluster_name": "web", "endpoints": [{"lb_endpoints": [
                    {"endpoint": {"address": address(instance)}}]}]}}
-    if table in ("http2", "grpc"):
+    if table in HTTP2_TABLES:
         cluster["typed_extension_protocol_options"] = {"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": extension(
             "upstreams.http.v3.HttpProtocolOptions", explicit_http_config={"http2_protocol_options": {}})}
     if table == "mtls":
@@ -223,15 +230,16 @@ def envoy(table, port, instance, files):
 def sidecar(table, registry, instance, name):
     """The settings of a sidecar that calls the service `name`, or for `inbound` serves it."""
     common = {"control": [registry.address], "trace_sample": 1, "connections_max": 30000}
-    if table == "inbound":
+    protocol = "http2" if table in HTTP2_TABLES else "http1"
+    if table.startswith("inbound"):
         service = {"name": name, "port": instance, "address": "127.0.0.1"}
-        return json.dumps({**common, "service": service, "inbound": {"listen": "127.0.0.1:0"}})
+        inbound = {"listen": "127.0.0.1:0", "protocol": "http2" if protocol == "http2" else "auto"}
+        return json.dumps({**common, "service": service, "inbound": inbound})
 
     if table == "edge":
         return json.dumps({**common, "edge": {"listen": "127.0.0.1:0", "routes": [f"*={name}"]}})
 
     calls = {"mesh": True} if table == "mtls" else {}
-    protocol = "http2" if table in ("http2", "grpc") else "http1"
     settings = {**common, "upstreams": [{"service": name, "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
     if table == "mtls":
         settings["service"] = {"name": "shop", "port": 1, "address": "127.0.0.1"}
@@ -322,21 +330,21 @@ def idle_connections(port, count):
 
 def start_proxy(args: argparse.Namespace, processes: Processes, *command: str) -> subprocess.Popen:
     if args.instructions:
-        command = ("valgrind", "--tool=callgrind", f"--callgrind-out-file={args.instructions}/%p", *command)
+        command = ("valgrind", "--tool=callgrind", *account.CALLGRIND_FLAGS, f"--callgrind-out-file={args.instructions}/%p", *command)
     return processes.start(0, *command, output=subprocess.PIPE)
 
 
 def start_sidecars(table: str, args: argparse.Namespace, processes: Processes, registry: Registry, binary: str,
                    backend: int) -> tuple[int, list[int]]:
     """Starts the hops of a table, the last one first. Returns the port of the first, and the IDs of the processes."""
-    service = f"front-{free_port()}" if table in ("inbound", "two-hops") else "web"
+    service = f"front-{free_port()}" if table in ("inbound", "inbound-http2", "two-hops") else "web"
     pids = []
     for hop in ["inbound", "mixed"] if table == "two-hops" else [table]:
         # A sidecar follows changes of its file, so each has its own.
         settings = processes.write(f"sidecar-{len(processes.started)}.json", sidecar(hop, registry, backend, service))
         process = start_proxy(args, processes, binary, "--config", settings)
         addresses = json.loads(process.stdout.readline())
-        if hop == "inbound":
+        if hop.startswith("inbound"):
             address = addresses["inbound"]
         elif hop == "edge":
             address = addresses["edge"]["http"]
@@ -354,6 +362,8 @@ def start_peer(name: str, table: str, args: argparse.Namespace, processes: Proce
         port = free_port()
         if name == "haproxy":
             command = ["haproxy", "-db", "-f", processes.write(f"{port}.cfg", haproxy(table, port, backend, files))]
+        elif name == "floor":
+            command = [args.floor, "http2" if table in HTTP2_TABLES else "http1", f"127.0.0.1:{port}", f"127.0.0.1:{backend}"]
         elif name == "nginx":
             config = NGINX.format(directory=processes.directory, name=port, http=nginx(table, port, backend, files))
             command = ["nginx", "-c", processes.write(f"{port}.conf", config)]
@@ -371,18 +381,36 @@ def count_instructions(table: str, args: argparse.Namespace, subjects: list[tupl
         for pid in pids:
             subprocess.run(["vgdb", f"--pid={pid}", command], capture_output=True, check=True)
 
-    print(f"\n{table}: instructions for a request, {args.connections} requests at once")
+    print(f"\n{table}: a request under callgrind, {args.connections} requests at once\n{account.HEADING}")
+    instructions = {}
     for name, port, pids in subjects:
         load(port, args.connections, args.seconds)
-        command_all(pids, "zero")
+        # The first profile is that of the warm-up. `zero` would leave its system calls in the second.
+        command_all(pids, "dump")
         count, *_ = load(port, args.connections, args.seconds * args.rounds)
         command_all(pids, "dump")
 
-        total = 0
-        for hop, pid in enumerate(pids):
-            with open(shutil.move(f"{args.instructions}/{pid}.1", f"{args.instructions}/{table}-{name}-{hop}")) as profile:
-                total += int(re.search(r"^totals: (\d+)", profile.read(), re.M).group(1))
-        print(f"{name:12}{total / count:11,.0f}", flush=True)
+        directory = args.instructions
+        profiles = [shutil.move(f"{directory}/{pid}.2", f"{directory}/{table}-{name}-{hop}") for hop, pid in enumerate(pids)]
+        layers = account.by_layer(profiles)
+        total = account.total(layers)
+        instructions[name] = total.instructions / count
+        print(account.row(name, total, count))
+        # The others have none of the sidecar's layers, and a stripped binary has no names.
+        if layers["attempts"].instructions:
+            for layer, cost in sorted(layers.items(), key=lambda item: -item[1].instructions):
+                print(account.row("  " + layer, cost, count))
+        sys.stdout.flush()
+
+    if "floor" in instructions:
+        first = subjects[0][0]
+        compare_with_floor(table, args, first, instructions[first] / instructions["floor"])
+
+
+def compare_with_floor(table: str, args: argparse.Namespace, name: str, ratio: float) -> None:
+    print(f"{name} takes {ratio:.3f} times the instructions of the floor", flush=True)
+    if args.check and ratio > FLOOR_RATIOS[table] * GROWTH_MAX:
+        sys.exit(f"{table}: that is {ratio / FLOOR_RATIOS[table] - 1:.1%} more than FLOOR_RATIOS has; mend it, or record the new ratio")
 
 
 def measure(table, args, processes, registry):
@@ -399,7 +427,8 @@ def measure(table, args, processes, registry):
     for given in args.sidecar:
         name, binary = given.split("=", 1) if "=" in given else ("sidecar", given)
         subjects.append((name, *start_sidecars(table, args, processes, registry, binary, backend)))
-    peers = {"haproxy": shutil.which("haproxy"), "nginx": table != "http2" and not args.instructions,
+    peers = {"floor": args.floor and table != "mtls", "haproxy": shutil.which("haproxy") and not args.check,
+             "nginx": table not in ("http2", "inbound-http2") and not args.instructions,
              "envoy": args.envoy and not args.instructions}
     for name in filter(peers.get, peers):
         subjects.append((name, *start_peer(name, table, args, processes, files, backend)))
@@ -408,7 +437,7 @@ def measure(table, args, processes, registry):
         print(f"  {name} has port {port}", file=sys.stderr)
     requests = {"grpc": MESSAGE, "mixed": MIXED, "inbound": MIXED, "two-hops": MIXED, "edge": MIXED}.get(table)
     requests = requests and processes.write("requests", requests)
-    uses_wrk = table not in ("http2", "grpc")
+    uses_wrk = table not in HTTP2_TABLES
     load = lambda port, connections, seconds: (wrk if uses_wrk else h2load)(port, connections, seconds, requests)
     time.sleep(1)
     if args.instructions:
@@ -439,7 +468,8 @@ def measure(table, args, processes, registry):
     if table == "http1" and args.idle:
         for name, port, hops in subjects:
             if hops:
-                count = min(args.idle, connections_max() * (1 if name == "haproxy" else 2) - 100)
+                # The floor opens a connection to the instance for each client.
+                count = min(args.idle, connections_max() * (1 if name in ("haproxy", "floor") else 2) - 100)
                 before = resident_kb(family(*hops))
                 clients = idle_connections(port, count)
                 time.sleep(1)
@@ -454,6 +484,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("sidecar", nargs="+", help="binary, or NAME=BINARY to compare several")
     parser.add_argument("--control", required=True, help="binary of the control node")
+    parser.add_argument("--floor", help="binary of callboard-floor")
     parser.add_argument("--envoy", default=shutil.which("envoy"))
     parser.add_argument("--tables", default=",".join(TABLES), help="such as http1,grpc; default: all")
     parser.add_argument("--rounds", type=int, default=5)
@@ -461,14 +492,17 @@ def main():
     parser.add_argument("--connections", type=int, default=32)
     parser.add_argument("--idle", type=int, default=10_000, help="idle connections to open; 0 for none")
     parser.add_argument("--instructions", metavar="DIRECTORY", help="count instructions with callgrind, and keep the profiles there")
+    parser.add_argument("--check", action="store_true", help="run the tables of FLOOR_RATIOS, and fail if a ratio has grown")
     args = parser.parse_args()
+    if args.check and not (args.floor and args.instructions):
+        parser.error("--check needs --floor and --instructions")
     if args.instructions:
         os.makedirs(args.instructions, exist_ok=True)
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     processes = Processes()
     try:
-        for table in args.tables.split(","):
+        for table in FLOOR_RATIOS if args.check else args.tables.split(","):
             registry = Registry(processes, args.control)
             measure(table, args, processes, registry)
             processes.stop()
