@@ -64,7 +64,7 @@ pub(super) type AttemptResult<B, C> = Result<AttemptResponse<B, C>, Box<FailedAt
 pub(super) struct AttemptResponse<B, C: Connection> {
     /// In a box, because it is moved a dozen times on its way to the caller.
     pub(super) sent: Box<Sent<B, C>>,
-    pub(super) picked: PickGuard,
+    pub(super) picked: Box<PickGuard>,
     /// Whether the server refused the request because of its capacity bound, which is not a
     /// failure.
     pub(super) is_capacity_refusal: bool,

@@ -59,7 +59,8 @@ pub(crate) struct AttemptLog<'a> {
 
 /// An attempt that has begun.
 pub(crate) struct OpenAttempt {
-    pub(crate) picked: PickGuard,
+    /// In a box, because it is moved a dozen times on its way to the body of the response.
+    pub(crate) picked: Box<PickGuard>,
     pub(crate) span: CallSpan,
     pub(super) begun: Instant,
     /// 1 for the first attempt of a call.
@@ -231,7 +232,7 @@ impl<'a> AttemptLog<'a> {
 // Choosing the endpoint of the next attempt.
 impl<'a> AttemptLog<'a> {
     /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
-    pub(crate) fn pick(&mut self) -> Option<PickGuard> {
+    pub(crate) fn pick(&mut self) -> Option<Box<PickGuard>> {
         let breaker = self.target.breaker;
         let (max, unit) = if self.is_for_connection {
             (
@@ -256,7 +257,7 @@ impl<'a> AttemptLog<'a> {
 
             // The count includes this pick.
             if picked.stats().in_flight() <= u64::from(max) {
-                return Some(picked);
+                return Some(Box::new(picked));
             }
 
             let cause = format!("limit of {max} {unit} to the endpoint reached");
@@ -277,7 +278,7 @@ impl<'a> AttemptLog<'a> {
 
     /// Moves a call to another subset or to a failover, and picks an endpoint there.
     #[cold]
-    fn pick_in_next_target(&mut self) -> Option<PickGuard> {
+    fn pick_in_next_target(&mut self) -> Option<Box<PickGuard>> {
         let next = self.next_target()?;
         if next.other_service != self.target.other_service {
             // Keys are unique only within a service.
@@ -289,7 +290,7 @@ impl<'a> AttemptLog<'a> {
     }
 
     /// As [`Self::pick`], but also avoids an endpoint whose attempt is still running.
-    pub(super) fn pick_other_than(&mut self, running: EndpointKey) -> Option<PickGuard> {
+    pub(super) fn pick_other_than(&mut self, running: EndpointKey) -> Option<Box<PickGuard>> {
         self.tried.push(running);
         let picked = self.pick();
         self.tried.retain(|key| *key != running);
@@ -297,7 +298,7 @@ impl<'a> AttemptLog<'a> {
     }
 
     /// Picks the endpoint of a retry; none when the call has failed.
-    pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
+    pub(crate) fn pick_again(&mut self) -> Option<Box<PickGuard>> {
         if !self.grant_retry() {
             return None;
         }
@@ -334,7 +335,7 @@ impl<'a> AttemptLog<'a> {
     /// Moves a call to another subset of the same service, and picks an endpoint there. Otherwise
     /// a small canary that fails would get every attempt of a call.
     #[cold]
-    pub(super) fn pick_in_other_subset(&mut self) -> Option<PickGuard> {
+    pub(super) fn pick_in_other_subset(&mut self) -> Option<Box<PickGuard>> {
         let next = self.next_target()?;
         if next.other_service != self.target.other_service {
             return None;
@@ -373,7 +374,7 @@ impl<'a> AttemptLog<'a> {
 // Making and recording attempts.
 impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
-    pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
+    pub(super) fn begin(&mut self, mut picked: Box<PickGuard>) -> OpenAttempt {
         picked.begin_call(self.plan.record);
         picked.expect(self.plan.expected);
         if self.plan.record.is_marked && picked.stats().report_mark().is_none() {
@@ -402,7 +403,7 @@ impl<'a> AttemptLog<'a> {
     /// endpoint.
     pub(crate) async fn connect<T, F>(
         &mut self,
-        mut next: Option<PickGuard>,
+        mut next: Option<Box<PickGuard>>,
         mut open: impl FnMut(CallTarget<'a>, Arc<Member>) -> F,
     ) -> Result<(T, OpenAttempt), Box<CallError>>
     where

@@ -87,7 +87,7 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
 
 /// Picks the endpoint of the hedge and charges the retry budget; none if the call has no attempt
 /// left, there is no other endpoint, or the budget is spent.
-fn pick_second_endpoint(log: &mut AttemptLog<'_>, first: EndpointKey) -> Option<PickGuard> {
+fn pick_second_endpoint(log: &mut AttemptLog<'_>, first: EndpointKey) -> Option<Box<PickGuard>> {
     if !log.allows_another() {
         return None;
     }

@@ -26,7 +26,7 @@ const GIVE_UP_AFTER_US: u64 = 50_000;
 /// The guard of a call whose response has begun.
 #[derive(Debug)]
 pub(crate) struct JudgedBody {
-    picked: PickGuard,
+    picked: Box<PickGuard>,
     awaited: Awaited,
     has_length: bool,
     has_data: bool,
@@ -39,7 +39,7 @@ pub(crate) struct JudgedBody {
 }
 
 impl JudgedBody {
-    pub(crate) fn new(mut picked: PickGuard, awaited: Awaited, body: &impl Body) -> Self {
+    pub(crate) fn new(mut picked: Box<PickGuard>, awaited: Awaited, body: &impl Body) -> Self {
         let has_length = body.size_hint().exact().is_some();
         let is_upgrade =
             picked.label.record.status == Some(StatusCode::SWITCHING_PROTOCOLS.as_u16());

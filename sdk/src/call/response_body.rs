@@ -57,7 +57,7 @@ impl<B: RequestBody, C: Connection> CallBody<B, C> {
     pub(super) fn new(
         incoming: C::Body,
         connection: Option<C>,
-        picked: PickGuard,
+        picked: Box<PickGuard>,
         awaited: Awaited,
         permit: Option<Permit>,
         upload: Option<Upload<B>>,

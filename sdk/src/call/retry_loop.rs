@@ -135,7 +135,7 @@ impl<T> RetryLoop<'_, T> {
 
     /// Picks an endpoint that the call has not tried. After too many capacity refusals, or when no
     /// other endpoint is left, the least loaded of the refusing endpoints has to take the request.
-    fn pick(&mut self) -> Option<PickGuard> {
+    fn pick(&mut self) -> Option<Box<PickGuard>> {
         if self.refusals.allows_another_refusal() {
             if let Some(picked) = self.log.pick() {
                 return Some(picked);
@@ -152,11 +152,11 @@ impl<T> RetryLoop<'_, T> {
     }
 
     /// Picks an endpoint that has refused the request, unless it is at this client's own limit.
-    fn pick_refusing(&mut self, member: Arc<Member>) -> Option<PickGuard> {
+    fn pick_refusing(&mut self, member: Arc<Member>) -> Option<Box<PickGuard>> {
         let target = self.log.target();
         let picked = target.balancer.hold(member);
         if picked.stats().in_flight() <= u64::from(target.breaker.requests_max) {
-            return Some(picked);
+            return Some(Box::new(picked));
         }
 
         picked.release();
@@ -165,7 +165,7 @@ impl<T> RetryLoop<'_, T> {
 
     /// Pays for a retry, pauses as the server advises, and picks the endpoint. Returns none when
     /// the call is over.
-    async fn pick_for_retry(&mut self, advice: &Advice) -> Option<PickGuard> {
+    async fn pick_for_retry(&mut self, advice: &Advice) -> Option<Box<PickGuard>> {
         if advice.never || !self.log.grant_retry() {
             return None;
         }
@@ -189,7 +189,7 @@ impl<T> RetryLoop<'_, T> {
     }
 
     /// Picks an endpoint of another subset, or else a failed one after a pause.
-    async fn pick_after_all_were_tried(&mut self, advice: &Advice) -> Option<PickGuard> {
+    async fn pick_after_all_were_tried(&mut self, advice: &Advice) -> Option<Box<PickGuard>> {
         // Attempts that sent nothing were free only while untried endpoints were left.
         let retry = self.plan.retry;
         if self.log.attempts() >= retry.attempts() {
@@ -213,7 +213,7 @@ impl<T> RetryLoop<'_, T> {
     /// Sends the request to the picked endpoint, and to a second one if hedging applies.
     async fn attempt<B: RequestBody>(
         &mut self,
-        picked: PickGuard,
+        picked: Box<PickGuard>,
         mut request: BoxedRequest<B>,
     ) -> AttemptResult<B, T::Connection>
     where

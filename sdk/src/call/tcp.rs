@@ -196,7 +196,7 @@ impl Connector {
         attempt.picked.address = address;
         attempt.picked.may_be_stream();
         plan.succeeded();
-        Ok((opened, attempt.picked))
+        Ok((opened, *attempt.picked))
     }
 
     /// Connects to one endpoint and runs the handshake. For a host name, also returns the guard of

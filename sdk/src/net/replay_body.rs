@@ -18,7 +18,11 @@ use super::upload::{SendingBody, Upload};
 
 /// A request body: empty, buffered or streamed.
 #[derive(Debug)]
-pub struct ReplayBody<B>(Content<B>);
+pub struct ReplayBody<B>(
+    // None if it is empty. In a box, because a request is moved two dozen times on its way to the
+    // socket.
+    Option<Box<Content<B>>>,
+);
 
 // A streamed body is shared with the task that sends it, by a lock that no panic can leave
 // inconsistent.
@@ -26,7 +30,6 @@ impl<B: UnwindSafe> UnwindSafe for ReplayBody<B> {}
 impl<B: RefUnwindSafe> RefUnwindSafe for ReplayBody<B> {}
 
 enum Content<B> {
-    Empty,
     Buffered(Buffered),
     /// The frames that were read ahead, and the rest of the body.
     Stream(VecDeque<Frame<Bytes>>, B),
@@ -37,7 +40,6 @@ enum Content<B> {
 impl<B> std::fmt::Debug for Content<B> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Content::Empty => "Empty",
             Content::Buffered(_) => "Buffered",
             Content::Stream(..) => "Stream",
             Content::Sending(_) => "Sending",
@@ -67,14 +69,28 @@ impl<B> ReplayBody<B> {
     /// Wraps a body.
     #[must_use]
     pub fn new(body: B) -> Self {
-        Self(Content::Stream(VecDeque::new(), body))
+        Self::of(Content::Stream(VecDeque::new(), body))
+    }
+
+    fn of(content: Content<B>) -> Self {
+        Self(Some(Box::new(content)))
+    }
+
+    /// Takes a streamed body apart, and leaves the empty one. Other bodies stay.
+    #[inline]
+    fn take_stream(&mut self) -> Option<(VecDeque<Frame<Bytes>>, B)> {
+        let is_stream = |content: &mut Box<_>| matches!(**content, Content::Stream(..));
+        match *self.0.take_if(is_stream)? {
+            Content::Stream(ahead, body) => Some((ahead, body)),
+            Content::Buffered(_) | Content::Sending(_) => None,
+        }
     }
 
     /// Takes back the whole body of a request that its server refused; none when it was too long to
     /// be kept.
     pub(crate) fn reclaim(upload: &Upload<B>) -> Option<Self> {
         let reclaimed = upload.reclaim()?;
-        Some(Self(match reclaimed.rest {
+        Some(Self::of(match reclaimed.rest {
             None => Content::Buffered(join(reclaimed.frames)),
             Some(rest) => Content::Stream(reclaimed.frames, rest),
         }))
@@ -83,14 +99,11 @@ impl<B> ReplayBody<B> {
     /// Lets the call observe a streamed body while a connection sends it, and keep up to `keep_max`
     /// bytes for a repetition. None for other bodies.
     pub(crate) fn share(&mut self, keep_max: usize) -> Option<Upload<B>> {
-        match std::mem::replace(&mut self.0, Content::Empty) {
-            Content::Stream(ahead, body) => {
-                self.0 = Content::Sending(SendingBody::new(ahead, body, keep_max));
-            }
-            other => self.0 = other,
+        if let Some((ahead, body)) = self.take_stream() {
+            *self = Self::of(Content::Sending(SendingBody::new(ahead, body, keep_max)));
         }
 
-        match &self.0 {
+        match self.0.as_deref()? {
             Content::Sending(body) => Some(body.upload()),
             _ => None,
         }
@@ -99,13 +112,13 @@ impl<B> ReplayBody<B> {
     /// Returns the empty body.
     #[must_use]
     pub fn empty() -> Self {
-        Self(Content::Empty)
+        Self(None)
     }
 
     /// Returns the data of a buffered body without trailers.
     #[cfg(feature = "reqwest")]
     pub(crate) fn bytes(&self) -> Option<Bytes> {
-        match &self.0 {
+        match self.0.as_deref()? {
             Content::Buffered(Buffered {
                 data,
                 trailers: None,
@@ -117,10 +130,10 @@ impl<B> ReplayBody<B> {
     /// Copies the body; none when it is streamed.
     #[must_use]
     pub fn try_clone(&self) -> Option<Self> {
-        match &self.0 {
-            Content::Empty => Some(Self(Content::Empty)),
-            Content::Buffered(kept) => Some(Self(Content::Buffered(kept.clone()))),
-            Content::Stream(..) | Content::Sending(_) => None,
+        match self.0.as_deref() {
+            None => Some(Self::empty()),
+            Some(Content::Buffered(kept)) => Some(Self::of(Content::Buffered(kept.clone()))),
+            Some(Content::Stream(..) | Content::Sending(_)) => None,
         }
     }
 }
@@ -138,7 +151,7 @@ impl<B: Body + Unpin> ReplayBody<B> {
 
     /// Buffers a body of a known length of at most `max` bytes, if it is there in one piece.
     pub(crate) fn keep_ready(&mut self, max: usize) -> Result<(), B::Error> {
-        let Content::Stream(ahead, body) = &mut self.0 else {
+        let Some(Content::Stream(ahead, body)) = self.0.as_deref_mut() else {
             return Ok(());
         };
         if !ahead.is_empty() {
@@ -159,7 +172,7 @@ impl<B: Body + Unpin> ReplayBody<B> {
         let has_ended = frame.is_none() || body.is_end_stream();
         ahead.extend(frame.map(into_bytes));
         if has_ended {
-            self.0 = Content::Buffered(join(std::mem::take(ahead)));
+            *self = Self::of(Content::Buffered(join(std::mem::take(ahead))));
         }
         Ok(())
     }
@@ -170,17 +183,17 @@ impl<B: Body + Unpin> ReplayBody<B> {
     /// This implements [`Self::keep`]. It also calls `on_frame` for each frame, so that the caller
     /// can detect a stalled body.
     pub(crate) async fn keep_observed(
-        self,
+        mut self,
         max: usize,
         on_frame: &mut (dyn FnMut() + Send),
     ) -> Result<Self, B::Error> {
         // `ahead` holds the frames that have already been read from `body`.
-        let Content::Stream(mut ahead, mut body) = self.0 else {
+        let Some((mut ahead, mut body)) = self.take_stream() else {
             return Ok(self);
         };
         let size = body.size_hint();
         if size.lower() > max as u64 {
-            return Ok(Self(Content::Stream(ahead, body)));
+            return Ok(Self::of(Content::Stream(ahead, body)));
         }
 
         let has_known_length = size.exact().is_some();
@@ -214,10 +227,10 @@ impl<B: Body + Unpin> ReplayBody<B> {
         .await?;
 
         if is_complete {
-            Ok(Self(Content::Buffered(join(ahead))))
+            Ok(Self::of(Content::Buffered(join(ahead))))
         } else {
             // The frames that were read are not lost: they are sent before the rest.
-            Ok(Self(Content::Stream(ahead, body)))
+            Ok(Self::of(Content::Stream(ahead, body)))
         }
     }
 }
@@ -251,8 +264,10 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
-        match &mut self.get_mut().0 {
-            Content::Empty => Poll::Ready(None),
+        let Some(content) = self.get_mut().0.as_deref_mut() else {
+            return Poll::Ready(None);
+        };
+        match content {
             Content::Buffered(buffered) => Poll::Ready(buffered.next_frame().map(Ok)),
             Content::Stream(ahead, body) => match ahead.pop_front() {
                 Some(frame) => Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept)))),
@@ -265,8 +280,10 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.0 {
-            Content::Empty => true,
+        let Some(content) = self.0.as_deref() else {
+            return true;
+        };
+        match content {
             Content::Buffered(kept) => kept.data.is_none() && kept.trailers.is_none(),
             Content::Stream(ahead, body) => ahead.is_empty() && body.is_end_stream(),
             Content::Sending(body) => body.is_end_stream(),
@@ -274,8 +291,10 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.0 {
-            Content::Empty => SizeHint::with_exact(0),
+        let Some(content) = self.0.as_deref() else {
+            return SizeHint::with_exact(0);
+        };
+        match content {
             Content::Buffered(kept) => {
                 SizeHint::with_exact(kept.data.as_ref().map_or(0, |data| data.len() as u64))
             }

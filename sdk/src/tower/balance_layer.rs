@@ -439,7 +439,7 @@ enum AttemptOutcome<T, R> {
     /// The caller gets this response, even if it has an error status.
     Accept(T),
     /// The response is discarded, and this copy of the request goes to the picked endpoint.
-    Retry(R, PickGuard),
+    Retry(R, Box<PickGuard>),
 }
 
 /// Ends an attempt that got a response. The call is retried if there is a `copy` of the request
@@ -467,7 +467,7 @@ fn accept_or_retry<K: Keep<T>, T, R>(
         match K::undelivered(&response) {
             Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
             // `keep` is called here only to judge the response.
-            None => drop(K::keep(response, attempt.picked)),
+            None => drop(K::keep(response, *attempt.picked)),
         }
         return AttemptOutcome::Retry(copy, pick);
     }
@@ -477,7 +477,7 @@ fn accept_or_retry<K: Keep<T>, T, R>(
         Some((status, headers)) => plan.answered(status, headers, &mut attempt.picked),
         None => plan.succeeded(),
     }
-    AttemptOutcome::Accept(K::keep(response, attempt.picked))
+    AttemptOutcome::Accept(K::keep(response, *attempt.picked))
 }
 
 /// Picks the endpoint for a retry, if the plan retries this response: one that the server has
@@ -488,7 +488,7 @@ fn pick_for_retry<K: Keep<R>, R>(
     attempts: &mut AttemptLog<'_>,
     attempt: &OpenAttempt,
     response: &mut R,
-) -> Option<PickGuard> {
+) -> Option<Box<PickGuard>> {
     let (reason, cause) = match K::undelivered(response) {
         // The application has not seen the request, as after a failed connection.
         Some(undelivered) if plan.retry.on_connect => (Reason::Connect, undelivered.to_string()),

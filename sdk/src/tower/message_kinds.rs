@@ -106,7 +106,7 @@ impl<B: Body> Keep<Response<B>> for Bodies {
         let awaited =
             ResponseClassifier::Http.judge(&response, Self::undelivered(&response), &mut picked);
         load::take_hop_headers(&mut response);
-        let judged = JudgedBody::new(picked, awaited, response.body());
+        let judged = JudgedBody::new(Box::new(picked), awaited, response.body());
         response.map(|body| HeldBody::judged(body, judged))
     }
 
