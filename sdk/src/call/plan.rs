@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::request::Parts;
@@ -21,7 +22,7 @@ use super::telemetry;
 use super::time_limits::TimeLimits;
 use super::trace_context::{inherited_trace_id, trace_id};
 use crate::balance::{Balancer, PickGuard, PickRequest, hash};
-use crate::endpoint::{CallRecord, ClientId, EndedCall, Expected, Failure};
+use crate::endpoint::{CallRecord, ClientId, EjectionState, EndedCall, Expected, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
@@ -171,11 +172,7 @@ impl<'a> CallPlan<'a> {
 
         // This comes after the rules, because a route may bring a retry policy of its own.
         if let Subject::Request(head) = subject {
-            // The route is that of the rewritten path, as the server sees it.
-            plan.record.route = route_of(&head.method, &head.uri, &head.headers);
-            plan.expect_length_of(route_hash(&plan.record.route, head));
-            let trace_id = trace_id(&head.headers).or_else(inherited_trace_id);
-            plan.record.trace_id = trace_id.unwrap_or_default();
+            plan.note_route(head);
             plan.record.is_marked = destination.marks_requests();
 
             // If the request that this process is serving is itself a retry, mark this call as one
@@ -191,11 +188,25 @@ impl<'a> CallPlan<'a> {
         plan
     }
 
-    /// Expects the call to be as long as the others whose route has this hash.
-    #[inline]
-    fn expect_length_of(&mut self, route_hash: u64) {
+    /// Notes the route of a request, for its expected length and for the traffic summaries. It is
+    /// that of the rewritten path, as the server sees it.
+    fn note_route(&mut self, head: &Parts) {
         let snapshot = self.target.balancer.snapshot();
         let service = snapshot.ejections();
+        let route = route_of(&head.method, &head.uri, &head.headers);
+        self.expect_length_of(route_hash(&route, head), service);
+
+        // A success without a route is not logged, which spares work that no client would read.
+        if service.is_summarized.load(Relaxed) {
+            let trace_id = trace_id(&head.headers).or_else(inherited_trace_id);
+            self.record.route = route;
+            self.record.trace_id = trace_id.unwrap_or_default();
+        }
+    }
+
+    /// Expects the call to be as long as the others whose route has this hash.
+    #[inline]
+    fn expect_length_of(&mut self, route_hash: u64, service: &EjectionState) {
         let expected = service
             .route_lengths
             .expect(route_hash, || service.clock().exact());
@@ -209,7 +220,8 @@ impl<'a> CallPlan<'a> {
     #[cfg(feature = "tower")]
     pub(crate) fn for_request(mut self) -> Self {
         if self.expected.is_none() {
-            self.expect_length_of(0);
+            let snapshot = self.target.balancer.snapshot();
+            self.expect_length_of(0, snapshot.ejections());
         }
         self
     }

@@ -2,6 +2,7 @@
 //! one handle, regardless of the number of callers.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use callboard_proto::{ServiceName, ports};
@@ -291,6 +292,7 @@ fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
         config.ejection.clone(),
         config.clock.clone(),
     );
+    snapshot.ejections().is_summarized.store(true, Relaxed);
     let shared = Arc::new(
         ServiceState::new(snapshot, config.zone.clone())
             .with_first_snapshot_timeout(config.discover_timeout),

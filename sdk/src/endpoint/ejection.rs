@@ -5,7 +5,7 @@
 //! a pick skip every check while no endpoint is ejected, and the limit on soft ejections. Which
 //! result of a call is a failure is decided by the caller, who records an [`super::Outcome`].
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -142,6 +142,8 @@ pub struct EjectionState {
     /// Each call that is repeating a delivered request holds a clone.
     pub(crate) repeats: Arc<()>,
     pub(crate) calls: Arc<CallLog>,
+    /// Whether a client takes `calls` for its traffic summaries. None takes those of a fixed catalog.
+    pub(crate) is_summarized: AtomicBool,
     pub(crate) route_lengths: RouteLengths,
     /// The name of the service as the mark of reported requests, from the first of them on.
     pub(crate) mark: OnceLock<Option<HeaderValue>>,
