@@ -10,6 +10,18 @@ use crate::net::find_header;
 static PARENT: HeaderName = HeaderName::from_static("traceparent");
 static STATE: HeaderName = HeaderName::from_static("tracestate");
 
+/// The value of each byte as a lowercase hexadecimal digit, or [`NO_DIGIT`].
+const DIGIT_VALUES: [u8; 256] = {
+    let mut values = [NO_DIGIT; 256];
+    let mut value = 0;
+    while value < 16 {
+        values[b"0123456789abcdef"[value] as usize] = value as u8;
+        value += 1;
+    }
+    values
+};
+const NO_DIGIT: u8 = u8::MAX;
+
 /// The value of the header `traceparent`. It is displayed in the format of version 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceParent {
@@ -25,14 +37,16 @@ impl TraceParent {
     /// Parses a header value; none if it is invalid. A later version may have further fields.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        let mut rest = str::from_utf8(value).ok()?.trim_ascii().as_bytes();
+        let mut rest = value.trim_ascii();
         let version = take_hex(&mut rest, 2)?;
-        let trace_id = take_field(&mut rest, 32)?;
-        let parent_id = take_field(&mut rest, 16)?.try_into().ok()?;
+        let upper_half = take_field(&mut rest, 16)?;
+        let lower_half = take_hex(&mut rest, 16)?;
+        let trace_id = (u128::from(upper_half) << 64) | u128::from(lower_half);
+        let parent_id = take_field(&mut rest, 16)?;
         let flags = take_field(&mut rest, 2)?.try_into().ok()?;
         let has_further_fields = match rest.first() {
             None => false,
-            Some(b'-') => true,
+            Some(b'-') if str::from_utf8(rest).is_ok() => true,
             Some(_) => return None,
         };
 
@@ -91,25 +105,24 @@ fn trace_id_in(parent: &HeaderValue) -> Option<[u8; 16]> {
 }
 
 /// Takes a hyphen and the field after it from the start of `rest`.
-fn take_field(rest: &mut &[u8], digits: usize) -> Option<u128> {
+fn take_field(rest: &mut &[u8], digits: usize) -> Option<u64> {
     *rest = rest.strip_prefix(b"-")?;
     take_hex(rest, digits)
 }
 
-/// Takes this many lowercase hexadecimal digits from the start of `rest`.
+/// Takes this many lowercase hexadecimal digits, at most 16, from the start of `rest`.
 ///
-/// Every call with a trace passes here. `split` and `from_str_radix` take several times as long.
-fn take_hex(rest: &mut &[u8], digits: usize) -> Option<u128> {
+/// Every call with a trace passes here. A `match` for each digit takes three times as long as the
+/// table, and `from_str_radix` longer still.
+fn take_hex(rest: &mut &[u8], digits: usize) -> Option<u64> {
     let mut number = 0;
+    let mut all_bits = 0;
     for &byte in rest.split_off(..digits)? {
-        let digit = match byte {
-            b'0'..=b'9' => byte - b'0',
-            b'a'..=b'f' => byte - b'a' + 10,
-            _ => return None,
-        };
-        number = (number << 4) | u128::from(digit);
+        let value = DIGIT_VALUES[usize::from(byte)];
+        number = (number << 4) | u64::from(value);
+        all_bits |= value;
     }
-    Some(number)
+    (all_bits != NO_DIGIT).then_some(number)
 }
 
 impl fmt::Display for TraceParent {

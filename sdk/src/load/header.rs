@@ -3,8 +3,6 @@
 //!
 //! Written by the server's layer. The caller removes it before the application sees the response.
 
-use std::fmt::Write;
-
 use http::{HeaderName, HeaderValue};
 
 use crate::endpoint::Load;
@@ -15,10 +13,20 @@ pub const LOAD_HEADER: HeaderName = HeaderName::from_static("callboard-load");
 /// Formats a load as the header's value.
 #[must_use]
 pub fn write(load: Load) -> HeaderValue {
-    let mut text = String::with_capacity(21);
-    // Writing to a string cannot fail, and digits are valid in any header.
-    let _ = write!(text, "{};{}", load.in_flight, load.latency);
-    HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static("0;0"))
+    let mut in_flight = itoa::Buffer::new();
+    let mut latency = itoa::Buffer::new();
+    let text = [
+        in_flight.format(load.in_flight),
+        ";",
+        latency.format(load.latency),
+    ]
+    .concat();
+    // Digits are valid in any header.
+    let mut value = HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static("0;0"));
+
+    // This keeps it out of HTTP/2's table of headers, where it would displace those that repeat.
+    value.set_sensitive(true);
+    value
 }
 
 /// Parses the header's value; none if it is malformed.

@@ -72,7 +72,7 @@ impl Sample {
     /// from 2 as 50 is from 100.
     #[inline]
     fn distance_to(&self, load: u32) -> u64 {
-        u64::from(self.load.abs_diff(load)) * 64 / u64::from(self.load.max(load))
+        u64::from(self.load.abs_diff(load) * 64 / self.load.max(load))
     }
 }
 
@@ -116,7 +116,7 @@ impl Samples {
         let load = load.clamp(1, LOAD_MAX);
 
         // Each candidate packs two numbers: above bit 32, how far the sample's load is from `load`;
-        // below, its duration. Sorting the candidates therefore puts the nearest first.
+        // below, its duration. The nearest candidates are therefore the least.
         let mut candidates = [u64::MAX; KEPT];
         let mut count = 0;
         for slot in &self.samples {
@@ -132,16 +132,19 @@ impl Samples {
         }
 
         // Of the nearest samples only the durations matter, so their distances are masked off.
-        candidates[..count].sort_unstable();
-        let durations = &mut candidates[..count.min(NEAREST)];
+        let nearest = count.min(NEAREST);
+        candidates[..count].select_nth_unstable(nearest - 1);
+        let mut durations = &mut candidates[..nearest];
         for duration in &mut *durations {
             *duration &= u64::from(u32::MAX);
         }
 
         // Leave out the slowest eighth, so that a few outliers do not move the mean.
-        durations.sort_unstable();
-        let fastest = &durations[..durations.len() - durations.len() / 8];
-        (fastest.iter().sum::<u64>() / fastest.len() as u64) as u32
+        for _ in 0..nearest / 8 {
+            let (faster, _slowest, _) = durations.select_nth_unstable(durations.len() - 1);
+            durations = faster;
+        }
+        (durations.iter().sum::<u64>() / durations.len() as u64) as u32
     }
 }
 

@@ -51,8 +51,10 @@ pub fn remove_header(headers: &mut HeaderMap, name: &HeaderName) {
 /// Returns whether `key` equals `name` once its underscores are read as hyphens.
 #[inline]
 fn is_spelling(key: &HeaderName, name: &HeaderName) -> bool {
-    key.as_str()
+    let key = key.as_str();
+    let name = name.as_str();
+    let with_hyphens = key
         .bytes()
-        .map(|byte| if byte == b'_' { b'-' } else { byte })
-        .eq(name.as_str().bytes())
+        .map(|byte| if byte == b'_' { b'-' } else { byte });
+    key.len() == name.len() && with_hyphens.eq(name.bytes())
 }

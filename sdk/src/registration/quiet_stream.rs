@@ -49,11 +49,15 @@ impl QuietStream {
     /// cancelled when the server stops accepting.
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap, draining: &CancellationToken) -> Option<Self> {
+        if crate::net::has_header(headers, &CONTENT_LENGTH) {
+            return None;
+        }
+
         let kind = crate::net::find_header(headers, &CONTENT_TYPE)?.as_bytes();
         let is_grpc = crate::net::is_grpc(headers);
         // Events that respond to a POST are its result, and their client does not ask again.
         let is_events = method == Method::GET && kind.starts_with(b"text/event-stream");
-        if !(is_grpc || is_events) || headers.contains_key(CONTENT_LENGTH) {
+        if !is_grpc && !is_events {
             return None;
         }
 

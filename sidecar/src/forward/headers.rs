@@ -35,20 +35,21 @@ pub(crate) fn forwarded_address(address: IpAddr) -> HeaderValue {
 
 /// Appends an address to `X-Forwarded-For`, and joins its lines.
 pub(crate) fn append_forwarded_for(headers: &mut HeaderMap, address: &HeaderValue) {
-    let earlier = headers
-        .get_all(&FORWARDED_FOR)
-        .iter()
-        .map(HeaderValue::as_bytes)
-        .filter(|list| !list.is_empty());
-    let list = earlier
-        .chain([address.as_bytes()])
-        .collect::<Vec<_>>()
-        .join(&b", "[..]);
+    let list = if has_header(headers, &FORWARDED_FOR) {
+        let lines = headers.get_all(&FORWARDED_FOR).iter();
+        let earlier = lines.filter(|line| !line.is_empty());
+        let parts: Vec<_> = earlier
+            .chain([address])
+            .map(HeaderValue::as_bytes)
+            .collect();
+        HeaderValue::try_from(parts.join(&b", "[..]))
+            .expect("header values and an address form a value")
+    } else {
+        address.clone()
+    };
+
     remove_header(headers, &FORWARDED_FOR);
-    headers.insert(
-        &FORWARDED_FOR,
-        HeaderValue::try_from(list).expect("header values and an address form a value"),
-    );
+    headers.insert(&FORWARDED_FOR, list);
 }
 
 /// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade

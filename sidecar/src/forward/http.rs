@@ -32,7 +32,6 @@ use crate::clients::expectation::{ContinueSignal, expectation};
 use crate::clients::request_body::RequestBody;
 use crate::config::Timeouts;
 use crate::outcome::{CallOutcome, Failure};
-use crate::telemetry::trace::{PARENT, Parent};
 use crate::upstreams::upstream::{UpstreamBody, WorkerUpstream};
 use crate::worker::Client;
 
@@ -117,11 +116,8 @@ pub(crate) async fn forward(
         }
     }
 
-    // If this sidecar has started the trace, the request may still lack its `traceparent` header.
-    if let Some(Parent::Started(parent)) = &report.trace {
-        let parent = HeaderValue::from_bytes(parent)
-            .expect("a trace parent is hexadecimal digits and hyphens");
-        request.headers_mut().entry(&PARENT).or_insert(parent);
+    if let Some(trace) = &report.trace {
+        trace.write(request.headers_mut(), to_http2);
     }
     // A gRPC stream may send its headers only with its first message, however late. This marker
     // makes the SDK skip the response timeout, unless the operator has changed that from its

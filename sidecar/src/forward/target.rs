@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use http::header::{HOST, HeaderValue, MAX_FORWARDS, TRANSFER_ENCODING};
-use http::uri::PathAndQuery;
+use http::uri::{Authority, PathAndQuery};
 use http::{HeaderMap, Method, Request, Uri, Version};
 use http_body::Body as _;
 
@@ -80,8 +80,8 @@ pub(crate) fn check(request: &Request<RequestBody>) -> Result<(), InvalidTarget>
     }
 
     // RFC 9110 sections 4.2.1 and 4.2.4: an empty host and user information are errors.
-    if let Some(authority) = target.authority()
-        && (authority.host().is_empty() || !is_host(authority.as_str().as_bytes()))
+    if let Some(authority) = target.authority().map(Authority::as_str)
+        && (authority.starts_with(':') || !is_host(authority.as_bytes()))
     {
         return Err(InvalidTarget::Authority);
     }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Once};
 use callboard::call::Undelivered;
 use callboard::endpoint::{Failure as Cause, Load};
 use callboard::error::Rejection;
-use callboard::http::remove_header;
+use callboard::http::{find_header, has_header, remove_header};
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
 use callboard::rate_limit::RateLimiter;
@@ -229,10 +229,7 @@ impl Inbound {
         // In the header `callboard-bound`, a caller can state a lower concurrency limit than this
         // port's. The guard counts the request as in flight, and `report` holds it until the
         // response ends.
-        let bound = request
-            .headers()
-            .get(BOUND_HEADER)
-            .and_then(load::read_bound);
+        let bound = find_header(request.headers(), &BOUND_HEADER).and_then(load::read_bound);
         // The caller has derived it from reports, which leave streams out.
         let with_streams = bound.map(|bound| bound.saturating_add(self.reporter.streams()));
         let max = with_streams.unwrap_or(u32::MAX).min(self.requests_max);
@@ -264,7 +261,10 @@ impl Inbound {
             remove_header(headers, &headers::CLIENT_CERT);
         }
 
-        let says_edge = headers.remove(&headers::FROM_EDGE).is_some();
+        let says_edge = has_header(headers, &headers::FROM_EDGE);
+        if says_edge {
+            headers.remove(&headers::FROM_EDGE);
+        }
         if !(says_edge && self.trusts_as_edge(client)) {
             let address = client
                 .address_text

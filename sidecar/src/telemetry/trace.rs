@@ -6,7 +6,7 @@ use callboard::http::find_header;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The header that names the trace of a request.
-pub(crate) static PARENT: HeaderName = HeaderName::from_static("traceparent");
+static PARENT: HeaderName = HeaderName::from_static("traceparent");
 static STATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// A `traceparent` without ids: the version, the trace id, the parent id and the flags.
@@ -55,6 +55,21 @@ impl Parent {
         let is_sampled = random.u8(..100) < sample_percent;
         parent[SAMPLED_AT] += u8::from(is_sampled);
         Some(Parent::Started(parent))
+    }
+
+    /// Prepares the header of a request for the next hop.
+    #[inline]
+    pub(crate) fn write(&self, headers: &mut HeaderMap, to_http2: bool) {
+        if let Parent::Started(parent) = self {
+            let parent = HeaderValue::from_bytes(parent)
+                .expect("a trace parent is hexadecimal digits and hyphens");
+            headers.entry(&PARENT).or_insert(parent);
+        }
+
+        // This keeps it out of HTTP/2's table of headers, where it would displace those that repeat.
+        if to_http2 && let Some(parent) = headers.get_mut(&PARENT) {
+            parent.set_sensitive(true);
+        }
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
