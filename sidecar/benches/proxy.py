@@ -473,8 +473,10 @@ def measure(table, args, processes, registry):
                 before = resident_kb(family(*hops))
                 clients = idle_connections(port, count)
                 time.sleep(1)
-                grown = resident_kb(family(*hops)) - before
-                print(f"{name:12}{grown / count:8.1f} KB for each of {count} idle connections")
+                soon = (resident_kb(family(*hops)) - before) / count
+                time.sleep(9)
+                later = (resident_kb(family(*hops)) - before) / count
+                print(f"{name:12}{soon:8.1f} KB for each of {count} idle connections after 1 s, and {later:.1f} KB after 10 s")
                 for client in clients:
                     client.close()
     sys.stdout.flush()

@@ -5,6 +5,7 @@
 //! leaves (`half_close`). Used by `listeners`.
 
 use std::io;
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -163,13 +164,32 @@ impl ClientIo {
 
     /// Returns the connection after HTTP has ended on it, and the bytes that were read but not
     /// used: first `ahead`, which hyper has read, and then those that are buffered here.
-    pub(crate) fn into_stream(self, ahead: Bytes) -> (ClientStream, Bytes) {
-        let ahead = if self.buffered.is_empty() {
-            ahead
-        } else {
-            [ahead, self.buffered].concat().into()
-        };
-        (self.socket.into_inner(), ahead)
+    pub(crate) fn into_stream(mut self, ahead: Bytes) -> (ClientStream, Bytes) {
+        self.put_back(ahead);
+        (self.socket.into_inner(), self.buffered)
+    }
+
+    /// Takes back the bytes that hyper has read but not used.
+    pub(crate) fn put_back(&mut self, ahead: Bytes) {
+        // An empty slice would keep hyper's buffer.
+        if !ahead.is_empty() {
+            self.buffered = [ahead, mem::take(&mut self.buffered)].concat().into();
+        }
+    }
+
+    /// Waits for the next bytes of the client, without a buffer. Returns false at the end of its
+    /// stream.
+    pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        if !self.buffered.is_empty() {
+            return Poll::Ready(Ok(true));
+        }
+
+        let mut bytes = [0; 64];
+        let mut read = ReadBuf::new(&mut bytes);
+        ready!(Pin::new(self.socket.inner_mut()).poll_read(cx, &mut read))?;
+        self.buffered = Bytes::copy_from_slice(read.filled());
+        self.state.received();
+        Poll::Ready(Ok(!self.buffered.is_empty()))
     }
 
     /// Writes 1xx responses, if there are any and nothing has to be written before them.
@@ -207,15 +227,11 @@ impl ClientIo {
 
         // Only a read shows the end of the client's stream.
         if self.half_closed.is_none() && self.buffered.is_empty() {
-            let mut bytes = [0; 64];
-            let mut read = ReadBuf::new(&mut bytes);
-            ready!(Pin::new(self.socket.inner_mut()).poll_read(cx, &mut read))?;
-            if read.filled().is_empty() {
-                self.half_closed = Some(HalfClosed::new(is_responding));
-            } else {
+            if ready!(self.poll_bytes(cx))? {
                 // The next request has begun.
-                self.buffered = Bytes::copy_from_slice(read.filled());
                 cx.waker().wake_by_ref();
+            } else {
+                self.half_closed = Some(HalfClosed::new(is_responding));
             }
         }
 
@@ -315,6 +331,7 @@ impl Write for ClientIo {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.state.record_output(true);
         ready!(self.poll_interim(cx))?;
         let written = match self.sent_ahead(buf.len()) {
             Some(sent) => Poll::Ready(Ok(sent)),
@@ -329,6 +346,7 @@ impl Write for ClientIo {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.state.record_output(true);
         ready!(self.poll_interim(cx))?;
         let written = match self.sent_ahead(bufs.iter().map(|buf| buf.len()).sum()) {
             Some(sent) => Poll::Ready(Ok(sent)),
@@ -346,6 +364,7 @@ impl Write for ClientIo {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes whenever it is polled and has nothing left to write.
         self.flushed = true;
+        self.state.record_output(true);
         ready!(self.poll_interim(cx))?;
         if !self.is_http2
             && self.state.is_waiting()
@@ -353,18 +372,52 @@ impl Write for ClientIo {
         {
             return Poll::Ready(Err(error));
         }
-        Pin::new(&mut self.socket).poll_flush(cx)
+
+        ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+        self.state.record_output(false);
+        Poll::Ready(Ok(()))
     }
 
     #[inline]
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.state.record_output(true);
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::task::Waker;
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::UnixStream;
+
     use super::*;
+    use crate::clients::connection::RequestGuard;
+
+    #[tokio::test]
+    async fn a_connection_is_between_requests_only_with_nothing_left_to_send() {
+        let (mut client, socket) = UnixStream::pair().unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
+        let state = Arc::<ConnectionState>::default();
+        let stream = ClientStream::Plain(Socket::Unix(socket));
+        let detected = ClientIo::detect(stream, Arc::clone(&state)).await;
+        let (_, mut io) = detected.unwrap().unwrap();
+        assert!(!state.is_between_requests(), "a head has begun");
+
+        drop(RequestGuard::new(&state));
+        assert!(state.is_between_requests());
+
+        let cx = &mut Context::from_waker(Waker::noop());
+        while Pin::new(&mut io).poll_write(cx, &[0; 4096]).is_ready() {}
+        assert!(!state.is_between_requests(), "the client does not read");
+
+        assert!(Pin::new(&mut io).poll_flush(cx).is_ready());
+        assert!(state.is_between_requests());
+
+        assert!(Pin::new(&mut io).poll_shutdown(cx).is_ready());
+        assert!(!state.is_between_requests(), "hyper has closed it");
+    }
 
     #[test]
     fn the_first_bytes_determine_the_protocol() {

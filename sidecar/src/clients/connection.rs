@@ -1,8 +1,7 @@
 //! The state of client connections: requests in flight, idle time, and the signal to close.
 //!
 //! There is no timer for each connection or request. Each worker checks its connections once a
-//! second (`ConnectionTracker::sweep`) and wakes only those that must close; a connection reads one
-//! atomic per poll. Used by `listeners` and `forward`.
+//! second (`ConnectionTracker::sweep`) and wakes only those that must close or can rest. Used by `listeners` and `forward`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
@@ -48,6 +47,10 @@ pub(crate) struct ConnectionState {
     responding: AtomicBool,
     /// The client does not read what it is sent.
     blocked: AtomicBool,
+    /// hyper or TLS may have bytes for the client that the socket has not taken.
+    has_output: AtomicBool,
+    /// A sweep has found the connection quiet, so it should give back its buffers.
+    should_rest: AtomicBool,
     /// Whether the task of the connection is woken by the next signal.
     registered: AtomicBool,
     /// When the connection was opened, or its client last took bytes.
@@ -105,6 +108,26 @@ impl ConnectionState {
             self.blocked.store(is_blocked, Ordering::Relaxed);
             self.record_activity();
         }
+    }
+
+    /// Records whether anything is left to send to the client.
+    #[inline]
+    pub(super) fn record_output(&self, has_output: bool) {
+        self.has_output.store(has_output, Ordering::Relaxed);
+    }
+
+    /// Returns whether a sweep has asked the connection to rest. It asks once for each quiet time.
+    #[inline]
+    pub(crate) fn take_rest_request(&self) -> bool {
+        self.should_rest.load(Ordering::Relaxed) && self.should_rest.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether the connection only waits for its next request.
+    pub(crate) fn is_between_requests(&self) -> bool {
+        self.is_idle()
+            && !self.head.load(Ordering::Relaxed)
+            && !self.has_output.load(Ordering::Relaxed)
+            && self.signal() == ShutdownSignal::Run
     }
 
     /// Records activity, such as bytes in a tunnel.
@@ -355,6 +378,11 @@ impl ConnectionTracker {
         }
 
         row.quiet_sweeps += 1;
+        if row.kind == ConnectionKind::Http1 && row.quiet_sweeps == 1 {
+            row.state.should_rest.store(true, Ordering::Relaxed);
+            row.state.wake();
+        }
+
         let is_in_head =
             row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
         row.head_sweeps = if is_in_head { row.head_sweeps + 1 } else { 0 };
@@ -438,6 +466,23 @@ mod tests {
             .collect();
         assert_eq!(orders[..5], [ShutdownSignal::Run; 5]);
         assert_eq!(orders[5..], [ShutdownSignal::Finish, ShutdownSignal::Drop]);
+    }
+
+    #[test]
+    fn a_connection_is_asked_to_rest_once_for_each_quiet_time() {
+        let tracker = tracker();
+        let state = tracker.add(ConnectionKind::Http1);
+        let is_asked = || {
+            tracker.sweep(&ReachedLimits::default());
+            state.take_rest_request()
+        };
+
+        for _ in 0..2 {
+            let busy = RequestGuard::new(&state);
+            assert_eq!([is_asked(), is_asked()], [false, false]);
+            drop(busy);
+            assert_eq!([is_asked(), is_asked(), is_asked()], [false, true, false]);
+        }
     }
 
     #[test]

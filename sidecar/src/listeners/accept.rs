@@ -145,6 +145,10 @@ async fn sweep(worker: Arc<Worker>, targets: SharedTargets) {
         let tick = worker.ticks.fetch_add(1, Relaxed) + 1;
         worker.connections.sweep(&worker.capacity.reached);
         worker.tunnels.sweep(&worker.closed);
+        // mimalloc returns freed memory only in the course of later work, so a worker that becomes
+        // quiet would keep the buffers that its connections have given back.
+        #[cfg(feature = "mimalloc")]
+        mimalloc::collect(false);
         if tick.is_multiple_of(STALE_SWEEPS) {
             close_stale_connections(&targets);
         }

@@ -153,19 +153,12 @@ pub(super) async fn serve(
         state: Arc::clone(&state),
     });
 
-    let service = service_fn(|request| request::start(&client, &target, request));
     let result = match protocol {
-        ClientProtocol::Http1 | ClientProtocol::Other => {
-            let connection = pin!(
-                http1_server(is_edge)
-                    .serve_connection(io, service)
-                    .with_upgrades()
-            );
-            drive(connection, &state).await
-        }
+        ClientProtocol::Http1 | ClientProtocol::Other => serve_http1(io, &client, &target).await,
         ClientProtocol::Http2 => {
-            let mut connection = Box::pin(http2_server(is_edge).serve_connection(io, service));
-            drive(connection.as_mut(), &state).await
+            let service = service_fn(|request| request::start(&client, &target, request));
+            let mut connection = Box::new(http2_server(is_edge).serve_connection(io, service));
+            drive(&mut *connection, &state).await.map(drop)
         }
     };
 
@@ -175,6 +168,50 @@ pub(super) async fn serve(
         record_error(error, &client, &target);
     }
     result.map_err(io::Error::other)
+}
+
+/// Serves HTTP/1 until the connection ends. While it is quiet, it rests: hyper's part of it, with
+/// 16 KB of buffers, is dropped, and built anew for the next request.
+async fn serve_http1(
+    mut io: ClientIo,
+    client: &Arc<Client>,
+    target: &Arc<ListenerTarget>,
+) -> Result<(), hyper::Error> {
+    let is_edge = client.outside.is_some();
+    loop {
+        let service = service_fn(|request| request::start(client, target, request));
+        let mut connection = Box::new(
+            http1_server(is_edge)
+                .serve_connection(io, service)
+                .with_upgrades(),
+        );
+        if drive(&mut *connection, &client.state).await? == Driven::Ended {
+            return Ok(());
+        }
+
+        // Only an upgrade takes the parts, and that ends the connection.
+        let Some(parts) = connection.into_parts() else {
+            return Ok(());
+        };
+        io = parts.io;
+        io.put_back(parts.read_buf);
+        if let Err(error) = rest(&mut io, &client.state).await {
+            tracing::debug!(
+                error = &error as &dyn std::error::Error,
+                "idle client connection failed"
+            );
+            return Ok(());
+        }
+    }
+}
+
+/// Waits until the client sends or closes, or the connection gets a signal. hyper handles all three.
+async fn rest(io: &mut ClientIo, state: &ConnectionState) -> io::Result<()> {
+    poll_fn(|cx| match state.poll_signal(cx) {
+        ShutdownSignal::Run => io.poll_bytes(cx).map_ok(drop),
+        ShutdownSignal::Finish | ShutdownSignal::Drop => Poll::Ready(Ok(())),
+    })
+    .await
 }
 
 /// Counts and logs what hyper has refused by itself, without passing a request on.
@@ -257,22 +294,34 @@ where
     }
 }
 
-/// Polls a connection until it ends or its shutdown signal ends it.
-async fn drive<C: Drain>(
-    mut connection: Pin<&mut C>,
+/// Why a connection is no longer polled.
+#[derive(PartialEq, Eq)]
+enum Driven {
+    Ended,
+    /// An HTTP/1 connection has waited a while for its next request, and has nothing else to do.
+    Quiet,
+}
+
+/// Polls a connection until it ends, its shutdown signal ends it, or it can rest.
+async fn drive<C: Drain + Unpin>(
+    connection: &mut C,
     state: &ConnectionState,
-) -> Result<(), hyper::Error> {
+) -> Result<Driven, hyper::Error> {
+    let mut connection = Pin::new(connection);
     let mut finishing = false;
     poll_fn(move |cx: &mut Context<'_>| {
         let signal = state.poll_signal(cx);
         if signal == ShutdownSignal::Drop {
-            return Poll::Ready(Ok(()));
+            return Poll::Ready(Ok(Driven::Ended));
         }
 
         let was_idle = state.is_idle();
         let activity = state.activity();
-        let polled = connection.as_mut().poll(cx);
-        if polled.is_pending() && signal == ShutdownSignal::Finish && !finishing {
+        if connection.as_mut().poll(cx)?.is_ready() {
+            return Poll::Ready(Ok(Driven::Ended));
+        }
+
+        if signal == ShutdownSignal::Finish && !finishing {
             // After the poll, so that a request that has already been received is served first.
             finishing = true;
             connection.as_mut().finish();
@@ -280,11 +329,16 @@ async fn drive<C: Drain>(
 
             // HTTP/2 would wait until the client confirms, which a sleeping phone never does.
             if state.is_evicted() && was_idle && state.activity() == activity {
-                return Poll::Ready(Ok(()));
+                return Poll::Ready(Ok(Driven::Ended));
             }
-            return polled;
+            return polled.map_ok(|()| Driven::Ended);
         }
-        polled
+
+        if state.take_rest_request() && state.activity() == activity && state.is_between_requests()
+        {
+            return Poll::Ready(Ok(Driven::Quiet));
+        }
+        Poll::Pending
     })
     .await
 }

@@ -77,7 +77,7 @@ pub(super) fn start(
 /// logs the request when it ends.
 ///
 /// Keep this future below 7 KB. A larger one shares the allocator's pages with hyper's read
-/// buffers, which makes each idle connection hold 2 KB more.
+/// buffers, which makes each connection hold 2 KB more.
 async fn respond(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,

@@ -1,12 +1,12 @@
-//! The memory of the program while bodies pass: it depends neither on their size nor on how slowly
-//! they are read.
+//! The memory of the program: it depends neither on the size of bodies nor on how slowly they are
+//! read, and an idle connection holds little.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::common::Instance;
 use crate::common::program::{Program, control, start};
+use crate::common::{Instance, Raw, until};
 use bytes::Bytes;
 use futures_util::stream;
 use http::{Request, Response};
@@ -164,5 +164,39 @@ async fn a_client_that_hardly_reads_holds_little_memory() {
         let each = held.saturating_sub(before) / CLIENTS;
         eprintln!("figure: a client that hardly reads, HTTP/2 {is_http2}: {each} KB");
         assert!(each <= 512, "{each} KB for each client, HTTP/2: {is_http2}");
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+async fn idle_connections_give_back_their_buffers_and_serve_again() {
+    const CLIENTS: u64 = 500;
+    const REQUEST: &str = "GET /page HTTP/1.1\r\nhost: web\r\n\r\n";
+    let instance = Instance::named("web").await;
+    let (program, _control) = program(&instance, false).await;
+
+    // The beginning of this client's second request is in the buffer that is given back.
+    let (beginning, rest) = REQUEST.split_at(7);
+    let mut pipelining = Raw::connect(program.port("web")).await;
+    pipelining.write(&[REQUEST, beginning].concat()).await;
+    pipelining.answer().await;
+    let before = settled(&program).await;
+
+    let mut clients = Vec::new();
+    for _ in 0..CLIENTS {
+        let mut client = Raw::connect(program.port("web")).await;
+        client.write(REQUEST).await;
+        client.answer().await;
+        clients.push(client);
+    }
+    until(async || memory(&program).saturating_sub(before) <= 6 * CLIENTS).await;
+
+    pipelining.write(rest).await;
+    for client in &mut clients {
+        client.write(REQUEST).await;
+    }
+    for client in clients.iter_mut().chain([&mut pipelining]) {
+        let (_, body) = client.answer().await;
+        assert!(body.starts_with("web\nGET /page\n"), "{body}");
     }
 }
