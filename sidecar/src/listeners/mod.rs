@@ -4,6 +4,8 @@
 //! one client, and `request` handles one HTTP request.
 
 pub(crate) mod accept;
+#[cfg(test)]
+mod allocation_tests;
 mod connection;
 mod http_settings;
 mod request;
