@@ -19,7 +19,8 @@ impl Registry {
     pub fn is_large(&self, topic: &Topic) -> bool {
         let rows = match topic {
             Topic::KeyPrefix(prefix) => return self.is_large_prefix(prefix),
-            Topic::Service(name) => return is_many(self.service(name)),
+            // Every change of a watched service asks this, so it must not look up the instances.
+            Topic::Service(name) => self.service_row(name).map_or(0, |row| row.members.len()),
             Topic::Node(name) => {
                 return is_many(self.instances_on(name)) || is_many(self.checks_on(name));
             }

@@ -136,6 +136,15 @@ impl ServiceSelection {
         }
     }
 
+    /// Whether there are many of [`Self::instances`].
+    fn is_large(&self, registry: &Registry) -> bool {
+        if self.connect {
+            is_many(registry.mesh_service(&self.name))
+        } else {
+            registry.is_large(&Topic::Service(self.name.folded()))
+        }
+    }
+
     /// The query whose response `show` makes from these rows.
     pub(crate) fn query<T: Serialize>(
         self: Arc<Self>,
@@ -148,7 +157,7 @@ impl ServiceSelection {
         }
         let selection = self.clone();
         let query = Query::json(self.central.topics(topics), show)
-            .large_if(move |registry| is_many(selection.instances(registry)))
+            .large_if(move |registry| selection.is_large(registry))
             .shared()
             .cacheable();
         query.indexed(move |registry| {

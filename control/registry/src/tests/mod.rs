@@ -13,6 +13,7 @@ mod queries;
 mod released;
 mod restore;
 mod sessions;
+mod sizes;
 mod txn;
 mod versions;
 
