@@ -26,7 +26,10 @@ use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, EndpointStats, Outcome};
 use crate::error::{Attempt, Cause, Reason, Rejection};
 use crate::load::{self, Undelivered};
-use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload, UploadStalled};
+use crate::net::{
+    Bounds, ConnectError, GRPC_STATUS, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
+    has_header,
+};
 use crate::snapshot::Member;
 
 /// Called with the endpoint of each attempt when it begins.
@@ -593,7 +596,7 @@ impl<B: RequestBody> Backup<B> {
         if let Some(upload) = &upload {
             // A gRPC status in the headers ends the call, so its server reads no further.
             let is_retried = plan.follows_response(response.status(), response.headers())
-                && (upload.is_complete() || response.headers().contains_key("grpc-status"));
+                && (upload.is_complete() || has_header(response.headers(), &GRPC_STATUS));
             if undelivered.is_some() || is_retried {
                 copy = reclaim(head, Some(upload));
             }

@@ -12,10 +12,8 @@ use crate::balance::{PickGuard, hash};
 use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::{Reason, Rejection};
 use crate::load::Undelivered;
-use crate::net::{has_header, is_grpc};
+use crate::net::{GRPC_STATUS, find_header, has_header, is_grpc};
 
-/// The header or trailer with the status of a gRPC call.
-const GRPC_STATUS: &str = "grpc-status";
 /// gRPC's status for an error of unknown kind.
 const UNKNOWN: u8 = 2;
 
@@ -91,7 +89,7 @@ impl ResponseClassifier {
 
         // Good headers are not yet a success, because the gRPC trailers or the body may still fail.
         // The exceptions are an upgrade, and a gRPC response with its status in the headers.
-        if is_grpc && !headers.contains_key(GRPC_STATUS) {
+        if is_grpc && !has_header(headers, &GRPC_STATUS) {
             return Awaited::Status;
         }
         if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS {
@@ -123,7 +121,7 @@ pub(crate) fn head_failure(
         ..300 | 304 => None,
         status @ (403 | 426 | 429) => refusal(headers).or(Some(Failure::Status(status))),
         // No gRPC server responds like this.
-        300..500 if is_grpc && !headers.contains_key(GRPC_STATUS) => Some(Failure::Grpc(UNKNOWN)),
+        300..500 if is_grpc && !has_header(headers, &GRPC_STATUS) => Some(Failure::Grpc(UNKNOWN)),
         status => Some(Failure::Status(status)),
     }
 }
@@ -188,7 +186,7 @@ pub(super) fn route_hash(route: &CallRoute, head: &Parts) -> u64 {
 #[inline]
 #[must_use]
 pub fn awaits_grpc_status(status: StatusCode, headers: &HeaderMap) -> bool {
-    status.is_success() && is_grpc(headers) && !headers.contains_key(GRPC_STATUS)
+    status.is_success() && is_grpc(headers) && !has_header(headers, &GRPC_STATUS)
 }
 
 /// Returns the outcome of a gRPC call from its trailers. A response without a status was cut.
@@ -221,7 +219,9 @@ pub(crate) fn counted_grpc_status(outcome: Result<(), Failure>) -> StatusCode {
 
 /// Reads the status of a gRPC call; none if the headers have no status.
 pub(super) fn grpc_status(headers: &HeaderMap) -> Option<Result<(), Failure>> {
-    let text = headers.get(GRPC_STATUS)?.to_str().unwrap_or_default();
+    let text = find_header(headers, &GRPC_STATUS)?
+        .to_str()
+        .unwrap_or_default();
     let code = text.parse().unwrap_or(UNKNOWN);
     if code == 0 {
         return Some(Ok(()));
@@ -250,7 +250,7 @@ mod tests {
         if let Some(grpc) = grpc {
             response
                 .headers_mut()
-                .insert(GRPC_STATUS, grpc.parse().unwrap());
+                .insert(&GRPC_STATUS, grpc.parse().unwrap());
         }
         response
     }

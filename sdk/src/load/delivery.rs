@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response};
 
 use super::header::{LOAD_HEADER, write};
 use crate::endpoint::{Load, Outcome};
-use crate::net::{find_header, has_header};
+use crate::net::{GRPC_STATUS, find_header, has_header};
 use crate::retry::UNDELIVERED;
 
 static UNDELIVERED_HEADER: HeaderName = HeaderName::from_static(UNDELIVERED);
@@ -73,7 +73,7 @@ impl Undelivered {
         let value = find_header(headers, &UNDELIVERED_HEADER)?;
         let is_error = status.as_u16() >= 400
             || headers
-                .get("grpc-status")
+                .get(&GRPC_STATUS)
                 .is_some_and(|status| status != "0");
 
         let mut parts = value.to_str().ok()?.split(';').map(str::trim);

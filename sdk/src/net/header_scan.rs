@@ -3,6 +3,10 @@
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+/// The header or trailer with the status of a gRPC call. A name given as text would be parsed at
+/// each lookup.
+pub(crate) static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+
 /// Up to this many headers, comparing all names costs less than hashing one.
 const SCAN_MAX: usize = 12;
 
