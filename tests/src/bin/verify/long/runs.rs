@@ -1,8 +1,8 @@
 //! What the long steps do.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-use callboard_tests::binaries::{LAST_RELEASE, RELEASES, release};
+use callboard_tests::binaries::{self, LAST_RELEASE, RELEASES, release, workspace};
 use callboard_tests::cargo::cargo;
 use callboard_tests::seed;
 use callboard_tests::sources::sources;
@@ -120,6 +120,41 @@ pub(super) fn libraries() -> Outcome {
 pub(super) fn silence() -> Outcome {
     install::all(&[], &[tools::PYTHON_CLIENTS])?;
     tests("binary(=interop) and test(quiet_stream::)")
+}
+
+pub(super) fn instructions() -> Outcome {
+    if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+        let reason = "the recorded counts are those of Linux on x86-64";
+        return Err(Stop::Skipped(reason.to_owned()));
+    }
+    let packages = [
+        ("python3", "python3"),
+        ("valgrind", "valgrind"),
+        ("nginx", "nginx-light"),
+        ("wrk", "wrk"),
+        ("h2load", "nghttp2-client"),
+    ];
+    install::all(&packages, &[])?;
+
+    // With the names of the functions, the benchmark shows which layer has grown.
+    run(
+        cargo(&["build", "--profile", "dist", "--target-dir", "target"])
+            .args(["--package", "callboard-sidecar"])
+            .args(["--package", "callboard-floor"])
+            .env("CARGO_PROFILE_DIST_STRIP", "false"),
+    )?;
+
+    let mut benchmark = Command::new("python3");
+    benchmark
+        .current_dir(workspace())
+        .args(["-B", "sidecar/benches/proxy.py"])
+        .arg("target/dist/callboard-sidecar")
+        .arg("--control")
+        .arg(binaries::control())
+        .args(["--floor", "target/dist/callboard-floor"])
+        .args(["--instructions", "target/instructions", "--check"])
+        .args(["--rounds", "2", "--seconds", "2"]);
+    Ok(run(benchmark.stdout(Stdio::inherit()))?)
 }
 
 pub(super) fn seeds() -> Outcome {

@@ -497,6 +497,29 @@ const OPTIMIZED: Group = Group {
             length_variable: None,
         },
         LongStep {
+            step: Step::new(
+                "instructions",
+                "the instructions of a proxied request have not grown by 5 %, beside a bare proxy",
+                runs::instructions,
+            ),
+            minutes: 15,
+            concerns: &[
+                "sdk/src/call",
+                "sdk/src/net",
+                "sdk/src/balance",
+                "sdk/src/endpoint*",
+                "sdk/src/load",
+                "sidecar/src/clients",
+                "sidecar/src/forward",
+                "sidecar/src/listeners",
+                "sidecar/src/routing",
+                "sidecar/benches",
+                "sidecar/floor",
+                "Cargo.lock",
+            ],
+            length_variable: None,
+        },
+        LongStep {
             step: Step::new("chaos", "ten minutes of faults under load", || {
                 soak("data_plane", "chaos::", &[("CALLBOARD_CHAOS", "10m")])
             }),
