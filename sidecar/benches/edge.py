@@ -154,7 +154,8 @@ def measure(args, proxies):
         before = resident_kb(family(pid))
         context = client_context()
         clients = [connect(port, context) for _ in range(args.idle)]
-        time.sleep(1)
+        # The edge takes some seconds to give back the buffers of idle connections.
+        time.sleep(10)
         after = resident_kb(family(pid))
         print(f"{line}{after / 1024:8.0f}{(after - before) / args.idle:9.1f}", flush=True)
         for client in clients:
