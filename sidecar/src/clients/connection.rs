@@ -1,7 +1,8 @@
 //! The state of client connections: requests in flight, idle time, and the signal to close.
 //!
 //! There is no timer for each connection or request. Each worker checks its connections once a
-//! second (`ConnectionTracker::sweep`) and wakes only those that must close or can rest. Used by `listeners` and `forward`.
+//! second (`ConnectionTracker::sweep`) and wakes only those that must close or can rest. Used by
+//! `listeners` and `forward`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
