@@ -132,11 +132,8 @@ impl<'a> Diagnosis<'a> {
                 + pair.newly_turned_away(&case.finding.span)
         };
         let given: f32 = self.callers_of(service).iter().map(|it| bad(it.pair)).sum();
-        given
-            - self
-                .dependencies(service)
-                .map(|(.., pair)| bad(pair))
-                .sum::<f32>()
+        let got: f32 = self.dependencies(service).map(|(.., pair)| bad(pair)).sum();
+        given - got
     }
 
     pub(super) fn chain(&self, service: &'a str) -> Chain<'a> {
@@ -285,21 +282,15 @@ impl<'a> Suspect<'a> {
             } else {
                 Symptom::Failing
             };
-            (
-                symptom,
-                failed(&present),
-                rate(&present) <= 2.0 * rate(&before),
-            )
+            let is_old = rate(&present) <= 2.0 * rate(&before);
+            (symptom, failed(&present), is_old)
         } else if explains(present.hanging) || present.silences > 0.0 {
             (Symptom::Hanging, present.hanging, is_raw)
         } else if explains(late) {
             (Symptom::Slow, late, effect.symptom == Symptom::Rejected)
         } else if explains(present.timed) && explains_delay(&present, &effect.present) {
-            (
-                Symptom::Slow,
-                present.timed,
-                is_raw || effect.symptom != Symptom::Slow,
-            )
+            let is_guess = is_raw || effect.symptom != Symptom::Slow;
+            (Symptom::Slow, present.timed, is_guess)
         } else if explains(turned_away) {
             (Symptom::Rejected, turned_away, present.served > 0.0)
         } else if is_raw && failed(&present) > present.calls / 2.0 {

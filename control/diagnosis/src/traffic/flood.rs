@@ -23,12 +23,9 @@ pub(super) fn find<'a>(
     service: &str,
     finding: &Finding<'_>,
 ) -> Option<Flood<'a>> {
-    origin(
-        diagnosis,
-        finding,
-        &mut vec![ports::split(service).0],
-        rises(diagnosis, service, finding),
-    )
+    let floods = rises(diagnosis, service, finding);
+    let mut passed = vec![ports::split(service).0];
+    origin(diagnosis, finding, &mut passed, floods)
 }
 
 /// Finds the rise that no other explains. A service in a circle of calls also floods itself, which

@@ -16,7 +16,7 @@ use super::tally::Tally;
 
 /// How far callers of callers are followed. A gateway passes a wrong response on without failing.
 const CALLER_HOPS: usize = 3;
-/// The maximum number of flows of single routes. The routes of nearer services come first.
+/// The maximum number of routes with flows of their own. Those of nearer services come first.
 const ROUTE_FLOWS_MAX: usize = 1000;
 
 /// What the calls of a flow have to do with the service, the nearest first.

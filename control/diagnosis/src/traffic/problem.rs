@@ -231,10 +231,7 @@ pub(super) fn describe_problem(
         .iter()
         .filter(|at| at.counts.calls() > 0)
         .collect();
-    let mut all = Share::default();
-    for at in &called {
-        all.add(at.share());
-    }
+    let all = Share::sum(called.iter().map(|at| at.share()));
     let others =
         |at: &InstanceCalls<'_>| Share::new(all.bad - at.share().bad, all.all - at.share().all);
 

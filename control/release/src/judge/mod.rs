@@ -84,7 +84,7 @@ pub(crate) fn judge(plan: &ReleasePlan, evidence: &Evidence, now: Instant) -> Ju
             Some(Finding {
                 strength: Strength::Cold,
                 fault,
-            }) => Judgment::Doubt(format!("the new version to warm up, which {}", fault.text)),
+            }) => Judgment::Doubt(format!("the new version to warm up: it {}", fault.text)),
             Some(Finding { fault, .. }) => Judgment::Suspected(format!(
                 "more calls, to tell whether the new version {}",
                 fault.text
