@@ -43,17 +43,23 @@ enum Port {
 
 #[test]
 fn a_proxied_request_has_a_bounded_number_of_allocations() {
+    // Each has two more than a build of this package alone: the workspace turns on further
+    // features of the SDK.
+    let mut exceeded = Vec::new();
     for (port, protocol, max) in [
-        (Port::Upstream, "http1", 29),
-        (Port::Upstream, "http2", 28),
-        (Port::Inbound, "http1", 24),
-        (Port::Inbound, "http2", 30),
+        (Port::Upstream, "http1", 31),
+        (Port::Upstream, "http2", 30),
+        (Port::Inbound, "http1", 26),
+        (Port::Inbound, "http2", 32),
     ] {
         let each = allocations(port, protocol) as f64 / COUNTED as f64;
         println!("figure: {port:?}, {protocol}: {each:.1} allocations for a request");
         // A few allocations depend on timing, and so need not occur in every run.
-        assert!(each < f64::from(max) + 0.5, "{port:?}, {protocol}: {each}");
+        if each >= f64::from(max) + 0.5 {
+            exceeded.push((port, protocol, each));
+        }
     }
+    assert!(exceeded.is_empty(), "{exceeded:?}");
 }
 
 /// Returns the allocations of the worker for [`COUNTED`] requests on one connection.
