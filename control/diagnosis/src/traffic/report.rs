@@ -440,9 +440,12 @@ fn add_services<'a>(
                 .extend(readable.map(|((id, node), sum)| sum.figures(id, node, is_waiting)));
         }
 
-        // The ejection of an instance that the registry keeps from its callers is no problem: it
-        // lasts only because the instance gets no call that could end it.
-        let instances = endpoints.iter().map(|(&(id, node), sum)| {
+        // An instance that the registry keeps from its callers is no problem by itself. Its
+        // ejection lasts only because it gets no call that could end it.
+        let judged = endpoints
+            .iter()
+            .filter(|((id, node), _)| finding.is_some() || !is_out_of_use(node, id));
+        let instances = judged.map(|(&(id, node), sum)| {
             let mut ejections = sum.telling_ejections();
             ejections.retain(|_| !is_out_of_use(node, id));
             InstanceCalls {
