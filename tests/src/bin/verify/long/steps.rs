@@ -646,7 +646,7 @@ const SIMULATOR: Group = Group {
                 "alarms and releases in generated sites, with one fault, event or version each",
                 runs::judgments,
             ),
-            minutes: 15,
+            minutes: 10,
             concerns: &[
                 "control/diagnosis/src/traffic",
                 "control/release/src",
