@@ -233,7 +233,7 @@ fn the_last_edge_with_visitors_is_missed_after_a_regular_stop() {
     assert_eq!(world.missed_after(4, &[]), 0);
 
     report(&mut world, "a", 10, false);
-    report(&mut world, "b", 10, false);
+    report(&mut world, "b", 0, false);
     report(&mut world, "a", 0, true);
     report(&mut world, "b", 0, true);
     assert!(world.traffic.processes(world.now).is_empty());

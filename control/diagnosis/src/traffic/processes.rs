@@ -38,7 +38,7 @@ struct Watched {
     due: Instant,
     /// Whether it has taken the place of one that is gone.
     is_successor: bool,
-    /// When it last reported calls.
+    /// When a process of its name last reported calls, as far as it has seen.
     called: Option<Instant>,
     /// Whether it is the last edge of its name, and was stopped while it had visitors.
     is_stopped: bool,
@@ -130,10 +130,12 @@ impl Processes {
         // A worker that crashes after a long run is expected back. A failed job is not.
         let is_expected =
             life.exit.is_none() || (crash.is_some() && now >= first_seen + STEADY_AFTER);
+        // The edge that stops last may not be the one that had the visitors.
         let has_calls = !summary.services.is_empty();
+        let earlier = self.of(&summary.caller).map(|(_, it)| it).chain(&known);
         let called = has_calls
             .then_some(now)
-            .or(known.as_ref().and_then(|it| it.called));
+            .or_else(|| earlier.filter_map(|it| it.called).max());
         let is_stopped = !is_expected
             && summary.edge.is_some()
             && called.is_some_and(|at| now < at + CRASH_KEPT)
