@@ -7,6 +7,7 @@ use callboard_diagnosis::traffic::Symptom;
 
 use super::harm::Harm;
 use crate::evidence::{Evidence, Side, Source, WINDOW};
+use crate::plan::ReleasePlan;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Blame {
@@ -48,9 +49,10 @@ pub(super) fn blame(harm: &Harm, evidence: &Evidence) -> Blame {
     }
 }
 
-/// Whether the new version itself takes longer on a route during a harm. The comparison of the
-/// versions then decides, because only it knows of warm-ups, and of mended and changed routes.
-pub(super) fn is_new_slower(harm: &Harm, evidence: &Evidence) -> bool {
+/// Whether the new version itself takes longer on a route during a harm, by enough to explain it.
+/// The comparison of the versions then decides, because only it knows of warm-ups, and of mended and
+/// changed routes. It cannot see a harm that has slowed the old version too.
+pub(super) fn is_new_slower(harm: &Harm, plan: &ReleasePlan, evidence: &Evidence) -> bool {
     let mut routes = BTreeMap::<&str, [Histogram; 2]>::new();
     for window in evidence.all_windows() {
         // At 100 %, the old version has only earlier calls.
@@ -68,7 +70,8 @@ pub(super) fn is_new_slower(harm: &Harm, evidence: &Evidence) -> bool {
         let [old_ms, new_ms] = times
             .each_ref()
             .map(|it| it.typical_ms().unwrap_or_default());
-        new_ms > (old_ms + BOUND_MS / 2.0).max(2.0 * old_ms)
+        let factor = f64::max(2.0, harm.slowdown / plan.max_slowdown);
+        new_ms > (old_ms + BOUND_MS / 2.0).max(factor * old_ms)
     })
 }
 

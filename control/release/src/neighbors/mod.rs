@@ -135,7 +135,7 @@ fn is_excused(harm: &Harm, plan: &ReleasePlan, evidence: &Evidence) -> bool {
             is_changed || harm.name.relation == Relation::Itself && evidence.step.percent == 100
         }
         Symptom::Slow => {
-            is_changed || harm.slowdown <= plan.max_slowdown || is_new_slower(harm, evidence)
+            is_changed || harm.slowdown <= plan.max_slowdown || is_new_slower(harm, plan, evidence)
         }
     }
 }
