@@ -23,8 +23,7 @@ fn mend(server: &mut Server) {
 fn calls_leave_a_broken_zone_and_return() {
     for (name, fault) in FAULTS {
         for servers in FLEETS {
-            // At the low rate, the largest fleet loses 3 to 5 %, depending on the seed.
-            for (rate, limit) in [(30, 5.5), (300, 1.0)] {
+            for (rate, limit) in [(30, 4.0), (300, 1.0)] {
                 let mut site = Site::new(servers, "abc", &Policy::default());
                 site.run(rate, 2);
                 site.change("a", fault);
