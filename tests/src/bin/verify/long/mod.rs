@@ -38,7 +38,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Step> {
 pub(crate) fn main(arguments: &[String]) -> Result<ExitCode, String> {
     let request = Request::parse(arguments)?;
     let repository = Repository::at(workspace());
-    let mut record = Record::read(workspace())?;
+    let record = Record::read(workspace())?;
     let candidates = rotation::candidates(GROUPS, &request, &record, &repository)?;
 
     if request.lists {
@@ -54,7 +54,7 @@ pub(crate) fn main(arguments: &[String]) -> Result<ExitCode, String> {
     }
     let mut rotation = Rotation::new(candidates, request.time);
     while let Some(long) = rotation.next(start.elapsed()) {
-        reports.push(run_and_record(long, &mut record, &repository)?);
+        reports.push(run_and_record(long, &repository)?);
     }
 
     print_left(&rotation.left());
@@ -66,11 +66,7 @@ pub(crate) fn main(arguments: &[String]) -> Result<ExitCode, String> {
 }
 
 /// Runs a step. A pass is written at once, so that it outlasts an interrupted run.
-fn run_and_record(
-    long: &LongStep,
-    record: &mut Record,
-    repository: &Repository,
-) -> Result<Report, String> {
+fn run_and_record(long: &LongStep, repository: &Repository) -> Result<Report, String> {
     let before = repository.clean_commit();
     let report = report::run(long.step.name, long.step.about, long.step.run);
     if report.outcome.is_err() {
@@ -79,6 +75,8 @@ fn run_and_record(
 
     match tested_commit(long, before, repository) {
         Ok(commit) => {
+            // Another run may have recorded a step meanwhile.
+            let mut record = Record::read(workspace())?;
             record.note_pass(long.step.name, &commit);
             record.write(workspace())?;
             println!("   recorded in {}; commit that file", record::FILE);
