@@ -27,7 +27,7 @@ use callboard_tests::network::Network;
 /// The environment variable with the duration of a round, such as `40s` or `10m`.
 const LENGTH_VARIABLE: &str = "CALLBOARD_CHAOS";
 /// The default duration, long enough for every fault to take effect.
-const LENGTH_SHORT: Duration = Duration::from_secs(60);
+const LENGTH_SHORT: Duration = Duration::from_secs(54);
 
 /// An error that ends the round.
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -52,7 +52,7 @@ async fn round(length: Duration) -> Result<bool, Error> {
     let mut stage = stage::Stage::open(network).await?;
     let load = load::Load::start(&stage)?;
     let faults = faults::ALL;
-    let each = length / (faults.len() as u32 + 1);
+    let each = length / faults.len() as u32;
     let mut rows = Vec::new();
     for fault in faults {
         rows.push(faults::run_fault(fault, each, &mut stage, &load).await?);
