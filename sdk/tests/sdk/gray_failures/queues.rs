@@ -43,6 +43,16 @@ pub(super) struct Tally {
     pub(super) crossed: f64,
 }
 
+impl Tally {
+    pub(super) fn mean(tallies: &[Tally]) -> Tally {
+        let count = tallies.len() as f64;
+        Tally {
+            bad: tallies.iter().map(|it| it.bad).sum::<f64>() / count,
+            crossed: tallies.iter().map(|it| it.crossed).sum::<f64>() / count,
+        }
+    }
+}
+
 pub(super) fn steady() -> f64 {
     0.9 + fastrand::f64() / 5.0
 }
@@ -55,7 +65,12 @@ pub(super) fn exponential() -> f64 {
 impl Site {
     /// Each letter is the zone of one server or caller.
     pub(super) fn new(servers: &str, callers: &str, policy: &Policy) -> Self {
-        fastrand::seed(callboard_tests::seed::seed());
+        Self::in_round(0, servers, callers, policy)
+    }
+
+    /// Each round has other random numbers.
+    pub(super) fn in_round(round: u64, servers: &str, callers: &str, policy: &Policy) -> Self {
+        fastrand::seed(callboard_tests::seed::seed().wrapping_add(round));
         let clock = Clock::manual();
 
         let rows: Vec<Endpoint> = (0..)

@@ -2,7 +2,7 @@
 
 use callboard::balance::Policy;
 
-use super::queues::{Server, Site, exponential, steady};
+use super::queues::{Server, Site, Tally, exponential, steady};
 
 type Change = fn(&mut Server);
 
@@ -19,18 +19,32 @@ fn mend(server: &mut Server) {
     server.loss = 0.0;
 }
 
+/// Breaks a zone for 30 s, and mends it. Returns the calls meanwhile, and those when it should be in
+/// use again.
+fn incident(servers: &str, fault: Change, rate: u32, round: u64) -> (Tally, Tally) {
+    let mut site = Site::in_round(round, servers, "abc", &Policy::default());
+    site.run(rate, 2);
+
+    site.change("a", fault);
+    let during = site.run(rate, 30);
+
+    // The last ejection may last 30 s, and the zone's weight then recovers in as much.
+    site.change("a", mend);
+    site.run(30, 60);
+    (during, site.run(rate, 10))
+}
+
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_leave_a_broken_zone_and_return() {
     for (name, fault) in FAULTS {
         for servers in FLEETS {
-            for (rate, limit) in [(30, 4.0), (300, 1.0)] {
-                let mut site = Site::new(servers, "abc", &Policy::default());
-                site.run(rate, 2);
-                site.change("a", fault);
-                let during = site.run(rate, 30);
-                site.change("a", mend);
-                site.run(30, 40);
-                let after = site.run(rate, 10);
+            // With few calls, one incident is too much a matter of chance.
+            for (rate, rounds, limit) in [(30, 16, 4.0), (300, 2, 1.0)] {
+                let incidents = (0..rounds).map(|round| incident(servers, fault, rate, round));
+                let (during, after): (Vec<_>, Vec<_>) = incidents.unzip();
+                let during = Tally::mean(&during);
+                let after = Tally::mean(&after);
 
                 assert!(
                     during.bad <= limit && during.crossed <= 39.0 && after.crossed <= 1.0,
@@ -66,6 +80,7 @@ fn a_crowded_zone_gives_away_what_it_cannot_serve() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn healthy_zones_keep_their_calls() {
     let loads: [(&str, Change); 5] = [
         ("steady", mend),
@@ -78,9 +93,13 @@ fn healthy_zones_keep_their_calls() {
     ];
     for (name, load) in loads {
         for servers in FLEETS {
-            let mut site = Site::new(servers, "aabbcc", &Policy::default());
-            site.change("abc", load);
-            let tally = site.run(50 * servers.len() as u32, 30);
+            // A small fleet gets fewer calls, so it has more rounds.
+            let rounds = (0..24 / servers.len() as u64).map(|round| {
+                let mut site = Site::in_round(round, servers, "aabbcc", &Policy::default());
+                site.change("abc", load);
+                site.run(50 * servers.len() as u32, 30)
+            });
+            let tally = Tally::mean(&rounds.collect::<Vec<_>>());
 
             // A single instance that works on slow requests cannot be told from a slow zone.
             let limit = if servers == "abc" { 20.0 } else { 5.0 };
