@@ -14,12 +14,12 @@ use callboard_tests::process::succeed;
 use callboard_tests::{binaries, needs, tls, tools, wait};
 use rustix::process::Signal;
 
-use self::Kind::{Elected, Harmless, Loud, Quiet};
+use self::Kind::{Circle, Elected, Harmless, Loud, Quiet};
 use self::shop::{LIMIT, Shop, stop};
 
 /// How long the right result must stay.
 const STEADY: Duration = Duration::from_secs(30);
-/// The time in which new calls become usual: three summaries.
+/// How long the cause may change among services that call each other, as the manual says.
 const SETTLING: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -28,6 +28,8 @@ enum Kind {
     Quiet,
     /// A quiet one that a new leader must find again.
     Elected,
+    /// A loud one whose cause may change at first.
+    Circle,
     Harmless,
 }
 
@@ -158,7 +160,7 @@ const EVENTS: &[Event] = &[
     (
         "a page slows from 0.4 to 1.2 s, and most visitors give up",
         Quiet,
-        |shop| after_usual(shop, "reports", "slow-reports"),
+        |shop| after_usual(shop, "reports", ("frontend", "GET /report"), "slow-reports"),
         &[
             "critical | service frontend",
             "cancelled by the caller on GET /report",
@@ -172,8 +174,8 @@ const EVENTS: &[Event] = &[
     ),
     (
         "two services call each other, and one breaks a route",
-        Loud,
-        |shop| after_usual(shop, "tax", "no-tax"),
+        Circle,
+        |shop| after_usual(shop, "tax", ("checkout", "GET /tax"), "no-tax"),
         &["critical | service checkout", "GET /tax"],
     ),
     (
@@ -277,9 +279,10 @@ fn kill_a_worker(shop: &mut Shop) {
     worker.kill();
 }
 
-fn after_usual(shop: &mut Shop, usual: &str, event: &str) {
+/// The event `usual` begins the calls to a route of a service, and `event` harms them.
+fn after_usual(shop: &mut Shop, usual: &str, (service, route): (&str, &str), event: &str) {
     shop.happen(usual);
-    std::thread::sleep(SETTLING);
+    shop.until_usual(service, route);
     shop.happen(event);
 }
 
@@ -374,7 +377,11 @@ fn try_event(&(_, kind, cause, parts): &Event) -> Result<String, String> {
     }
     let caused = Instant::now();
     // The aim for a loud one is 10 s, on a machine that has nothing else to do.
-    let limit = if kind == Loud { LIMIT / 4 } else { LIMIT };
+    let limit = if matches!(kind, Loud | Circle) {
+        LIMIT / 4
+    } else {
+        LIMIT
+    };
 
     let mut named: Option<(Duration, String)> = None;
     loop {
@@ -386,6 +393,7 @@ fn try_event(&(_, kind, cause, parts): &Event) -> Result<String, String> {
 
         let elapsed = caused.elapsed();
         match &named {
+            _ if kind == Circle && elapsed < SETTLING && !is_right => named = None,
             None if is_right => named = Some((elapsed, causes.join("\n"))),
             None if kind != Harmless && elapsed < limit => {}
             Some((after, _)) if is_right && elapsed < *after + STEADY => {}

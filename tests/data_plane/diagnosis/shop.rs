@@ -139,6 +139,21 @@ impl Shop {
         });
     }
 
+    /// Waits until the leader has enough calls to a route to know what is usual for it.
+    pub(super) fn until_usual(&self, service: &str, route: &str) {
+        // The route gets ten calls a second. Its reported rate is a mean of up to 30 s, and reaches
+        // half of that only after some summaries.
+        const RATE_MIN: f64 = 5.0;
+
+        wait::until_true(route, LIMIT, || {
+            std::thread::sleep(Duration::from_millis(500));
+            let path = format!("/v1/traffic?service={service}");
+            let report = self.node.http.get(&path).ok().json();
+            let mut routes = report["Routes"].as_array().unwrap().iter();
+            routes.any(|it| it["Route"] == route && it["Rate"].as_f64() >= Some(RATE_MIN))
+        });
+    }
+
     /// The problems that follow from no other, each as a line with its next step.
     pub(super) fn causes(&self) -> Vec<String> {
         let report = self.node.http.get("/v1/status/problems").ok().json();

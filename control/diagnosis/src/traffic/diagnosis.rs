@@ -122,15 +122,19 @@ impl<'a> Diagnosis<'a> {
         }
     }
 
-    /// The bad calls to a service, less those that it has made itself.
+    /// The bad calls to a service in a step, less those that it has made itself.
     fn added_harm(&self, service: &str) -> f32 {
-        let case = &self.cases[service];
+        let span = &self.cases[service].finding.span;
         let bad = |pair: &Pair| {
-            let calls = pair.total.sum(&case.finding.span);
-            calls.lost() - calls.expected
-                + calls.unproven
-                + pair.newly_turned_away(&case.finding.span)
+            let calls = pair.total.sum(span);
+            let bad = calls.lost() - calls.expected + calls.unproven + pair.newly_turned_away(span);
+
+            // Callers report at different moments, so only some have the present step yet.
+            let reported = pair.total.last().max(self.now.step.saturating_sub(1));
+            let steps = span.clone().filter(|step| *step <= reported).count();
+            bad / steps.max(1) as f32
         };
+
         let given: f32 = self.callers_of(service).iter().map(|it| bad(it.pair)).sum();
         let got: f32 = self.dependencies(service).map(|(.., pair)| bad(pair)).sum();
         given - got

@@ -196,6 +196,38 @@ fn the_deepest_readable_service_comes_first_also_in_a_circle() {
 }
 
 #[test]
+fn the_cause_in_a_circle_settles_whenever_the_callers_report() {
+    const SETTLED_S: u64 = 15;
+
+    // A call from the edge fails at its second visit to `a`, or goes on to fail at `b`.
+    for (cause, visits_to_b) in [("a", 1.0), ("b", 2.0)] {
+        let pairs = [("edge", "a", 1.0), ("a", "b", visits_to_b), ("b", "a", 1.0)];
+        for seed in 0..100 {
+            let mut world = World::new(seed);
+            let phases = pairs.map(|_| world.random.u64(..5));
+            let broken_at = 20 + world.random.u64(..5);
+
+            let start = world.now;
+            for second in 0..broken_at + 2 * SETTLED_S {
+                world.now = start + Duration::from_secs(second);
+                let broken_s = second.saturating_sub(broken_at);
+                let failing = broken_s.min(5) as f64 / 5.0;
+                for ((caller, service, visits), phase) in pairs.into_iter().zip(phases) {
+                    if second % 5 == phase {
+                        world.call(caller, service, &[("GET /", 20.0 * visits, failing, 5.0)]);
+                    }
+                }
+
+                if broken_s >= SETTLED_S {
+                    let first = &world.look("")[0];
+                    assert_eq!(first.service, cause, "seed {seed}, after {broken_s} s");
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn a_process_is_missed_unless_it_stops_is_replaced_or_has_no_leader() {
     let mut world = World::new(1);
     assert_eq!(world.missed_after(10, &["a", "b", "c"]), 0);
