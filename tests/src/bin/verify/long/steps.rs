@@ -209,7 +209,7 @@ const DEBUG: Group = Group {
                 "sdk/src/metrics",
                 "tests/data_plane/diagnosis",
             ],
-            length_variable: None,
+            length_variable: Some("CALLBOARD_EVENTS"),
         },
         LongStep {
             step: Step::new(
