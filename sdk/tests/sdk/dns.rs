@@ -1,5 +1,4 @@
 //! DNS as a fallback source of endpoints, and as the resolver of the names of control nodes.
-#![cfg(feature = "dns")]
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

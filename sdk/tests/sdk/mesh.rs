@@ -1,6 +1,5 @@
 //! Certificates that have expired or lost their root: each side refuses them, also from the cache,
 //! and says why.
-#![cfg(feature = "tls")]
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

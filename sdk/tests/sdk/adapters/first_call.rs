@@ -64,7 +64,6 @@ async fn by_tcp(client: &Client, service: &str) -> String {
     format!("GET /a {}", stream.endpoint().id())
 }
 
-#[cfg(feature = "hyper")]
 async fn by_hyper(client: &Client, service: &str) -> String {
     let connector = callboard::hyper::Connector::new(client);
     let hyper = hyper_util::client::legacy::Client::builder(hyper_util::rt::TokioExecutor::new());
@@ -85,7 +84,6 @@ async fn by_hyper(client: &Client, service: &str) -> String {
     .unwrap()
 }
 
-#[cfg(feature = "reqwest")]
 async fn by_reqwest(client: &Client, service: &str) -> String {
     let balance = callboard::reqwest::Balance::new(client);
     let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
@@ -100,7 +98,6 @@ async fn by_reqwest(client: &Client, service: &str) -> String {
         .unwrap()
 }
 
-#[cfg(feature = "tower")]
 async fn by_tower(client: &Client, service: &str) -> String {
     use tower::{Layer, ServiceExt, service_fn};
 
@@ -138,14 +135,10 @@ first_calls! {
     the_http_client_waits_and_follows_rules: by_http,
     a_tcp_connection_waits_and_follows_rules: by_tcp,
 }
-#[cfg(feature = "hyper")]
 first_calls! { the_connector_for_hyper_waits_and_follows_rules: by_hyper }
-#[cfg(feature = "reqwest")]
 first_calls! { the_middleware_for_reqwest_waits_and_follows_rules: by_reqwest }
-#[cfg(feature = "tower")]
 first_calls! { the_layer_for_tower_waits_and_follows_rules: by_tower }
 
-#[cfg(feature = "reqwest")]
 #[tokio::test]
 #[allow(deprecated, reason = "the resolver must keep working")]
 async fn the_resolver_for_reqwest_waits() {
@@ -169,7 +162,6 @@ async fn the_resolver_for_reqwest_waits() {
     client.shutdown().await;
 }
 
-#[cfg(feature = "tonic")]
 #[tokio::test]
 async fn the_channel_for_tonic_waits_and_follows_rules() {
     let (registry, _) = registry().await;

@@ -173,7 +173,6 @@ async fn a_drain_waits_for_a_slow_reader_but_not_for_a_silent_connection() {
     assert!(drain.await.unwrap().finished);
 }
 
-#[cfg(feature = "check")]
 #[tokio::test]
 async fn a_timeout_that_a_grpc_server_reports_is_not_one_of_its_check() {
     use callboard::proto::api::check::CheckRequest;

@@ -19,7 +19,6 @@ async fn refusing(reason: Undelivered) -> (SocketAddr, Received) {
     .await
 }
 
-#[cfg(feature = "reqwest")]
 mod through_reqwest {
     use bytes::Bytes;
     use callboard::balance::Policy;
@@ -129,7 +128,6 @@ mod through_reqwest {
     }
 }
 
-#[cfg(feature = "tonic")]
 #[tokio::test]
 async fn a_grpc_call_goes_to_another_endpoint() {
     use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
@@ -159,7 +157,6 @@ async fn a_grpc_call_goes_to_another_endpoint() {
     assert!(refusals.counts().1 >= 1);
 }
 
-#[cfg(feature = "tower")]
 #[tokio::test]
 async fn the_tower_layer_clones_a_request_when_it_is_told_to() {
     use callboard::tower::BalanceLayer;

@@ -8,7 +8,6 @@
     reason = "it is enough that the names exist"
 )]
 
-#[cfg(feature = "check")]
 use callboard::check::{
     Closure, News, NotRun, Runner, Verdict,
     alias::{Aliased, follow, missing},
