@@ -82,6 +82,10 @@ impl Cluster {
         assert!(forward.0.is_alive(), "{}", forward.0.stderr());
         let api = SocketAddr::new(self.service_address("callboard"), 8501);
         self.write("api", &format!("https://{api}"));
+
+        // kube-proxy leads that address to the pods only a moment after they are ready.
+        let ask = r#"curl -gsSk -m 5 -o /dev/null -w '%{http_code}' "$(cat api)/v1/status/leader""#;
+        self.until(ask, "200");
     }
 
     pub(super) fn service_address(&self, name: &str) -> IpAddr {
