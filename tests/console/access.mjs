@@ -39,7 +39,9 @@ await drive(async (page, { expect, asks }) => {
   await page.getByRole("cell", { name: /^Added: .*write/ }).waitFor();
   await accessible(page);
   await press("Save");
-  await until("the new rules", async () => (await read("/v1/acl/policy/name/app")).Rules.includes("write"));
+  // Until the page has the response, it would ask before it is left.
+  await page.getByRole("button", { name: "Compare and save", disabled: true }).waitFor();
+  assert.match((await read("/v1/acl/policy/name/app")).Rules, /write/);
 
   // A role with it, and a token with the role.
   await page.goto(`${node}/ui/dc1/acls/roles`);
