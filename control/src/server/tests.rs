@@ -157,9 +157,10 @@ fn a_duty_may_end_only_with_the_node() {
         failure_after(async |server| server.tasks.duty("short", async {})),
         TaskFailure::Ended { task: "short" }
     );
-    assert_eq!(
-        failure_after(async |server| server.cluster.shutdown().await),
-        TaskFailure::Ended { task: "consensus" }
-    );
+
+    // The duties that follow consensus end with it, and any of them may be noticed first.
+    let failure = failure_after(async |server| server.cluster.shutdown().await);
+    assert!(matches!(failure, TaskFailure::Ended { .. }), "{failure:?}");
+
     end_after(async |server| server.stopper(Departure::Stay).cancel()).unwrap();
 }
