@@ -95,8 +95,9 @@ pub(super) async fn serve(
         return Ok(());
     }
 
-    // Until its protocol is known, the connection has the time limits of HTTP/1.
-    let state = worker.connections.add(ConnectionKind::Http1);
+    // Until its protocol is known, the connection has the time limits of HTTP/1. They apply as long
+    // as this state is held, so the other protocols drop it.
+    let mut state = worker.connections.add(ConnectionKind::Http1);
     let is_edge = outside.is_some();
     if is_edge {
         // The time for the first request head begins now, also for a client that sends nothing.
@@ -110,6 +111,7 @@ pub(super) async fn serve(
     if protocol == ClientProtocol::Other
         && let Some(upstream) = target.tcp_fallback()
     {
+        drop(state);
         let (stream, first_bytes) = io.into_stream(Bytes::new());
         let client = TcpClient {
             link: Link::accepted(stream, first_bytes),
@@ -134,11 +136,10 @@ pub(super) async fn serve(
 
     // Track an HTTP/2 connection anew, without the timeout for request heads: it also exchanges
     // frames that begin no request.
-    let state = match protocol {
-        ClientProtocol::Http1 | ClientProtocol::Other => state,
-        ClientProtocol::Http2 => worker.connections.add(ConnectionKind::Http2),
-    };
-    io.report_to(Arc::clone(&state));
+    if protocol == ClientProtocol::Http2 {
+        state = worker.connections.add(ConnectionKind::Http2);
+        io.report_to(Arc::clone(&state));
+    }
     worker.capacity.closable.add(&state);
     if let Some(slot) = outside.as_ref().and_then(|outside| outside.slot.as_ref()) {
         slot.usage().closable.add(&state);

@@ -11,6 +11,7 @@ mod docs;
 mod edge;
 mod exchanges;
 mod faults;
+mod head_time;
 mod http;
 mod http2;
 mod inbound;
