@@ -148,11 +148,12 @@ fn write_upstream(page: &mut String, upstream: &UpstreamState) {
 }
 
 fn write_instance_row(page: &mut String, instance: &InstanceView) {
-    let state = if instance.ejected {
-        let failures = instance.failures_in_row;
-        format!("<span class=bad>ejected after {failures} failures in a row</span>")
-    } else {
-        instance.health.to_owned()
+    let state = match (instance.ejected, instance.failures_in_row) {
+        (false, _) => instance.health.to_owned(),
+        (true, 0) => "<span class=bad>ejected: it does worse than the others</span>".to_owned(),
+        (true, failures) => {
+            format!("<span class=bad>ejected after {failures} failures in a row</span>")
+        }
     };
 
     _ = write!(

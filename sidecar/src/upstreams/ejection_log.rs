@@ -76,12 +76,18 @@ fn collect_ejected(upstream: &Upstream, previous: &Ejected, current: &mut Ejecte
             endpoint: stats.key(),
         };
         if !previous.contains_key(&key) {
+            // An outlier may have had no failure, but slow or rejected calls.
+            let failures_in_row = stats.failures_in_row();
+            let reason = match failures_in_row {
+                0 => "because it does worse than the others",
+                _ => "after failed calls",
+            };
             tracing::warn!(
                 service = upstream.label,
                 instance = endpoint.id(),
                 address = endpoint.authority(),
-                failures_in_row = stats.failures_in_row(),
-                "instance ejected after failed calls"
+                failures_in_row,
+                "instance ejected {reason}"
             );
         }
         current.insert(key, endpoint.id().to_owned());
