@@ -145,8 +145,13 @@ impl Cluster {
     /// Waits until a list of the API has this many rows.
     #[track_caller]
     pub(super) fn until_count(&self, path: &str, count: usize) {
+        self.until_response(path, "length", &count.to_string());
+    }
+
+    /// Waits until a filter of `jq` gives this for a response of the API.
+    pub(super) fn until_response(&self, path: &str, filter: &str, expected: &str) {
         let token = r#"-H "X-Consul-Token: $(cat cluster/management.token)""#;
-        let get = format!(r#"curl -gfsSk -m 5 {token} "$(cat api)/v1/{path}" | jq length"#);
-        self.until(&get, &count.to_string());
+        let get = format!(r#"curl -gfsSk -m 5 {token} "$(cat api)/v1/{path}" | jq -r '{filter}'"#);
+        self.until(&get, expected);
     }
 }

@@ -112,6 +112,9 @@ fn an_update_waits_for_a_server_that_is_down(cluster: &Cluster) {
         "callboard kv put probe >/dev/null && echo written",
         "written",
     );
+    // Kubernetes knows it sooner than the leader, for which a voter counts three more seconds.
+    let silent = ".Voters[] | select(.Responds | not) | .Node";
+    cluster.until_response("status/quorum", silent, "callboard-server-0");
 
     cluster.write("operator.yaml", OPERATORS_VALUES);
     cluster.run(&format!("{UPGRADE} -f operator.yaml"));
