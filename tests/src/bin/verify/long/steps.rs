@@ -103,7 +103,7 @@ const COMPILER: Group = Group {
                 "the SDK's first example, built for Windows, runs under Wine",
                 systems::wine::check,
             ),
-            minutes: 15,
+            minutes: 5,
             concerns: &[
                 "sdk/src/signal.rs",
                 "sdk/src/system",
@@ -597,7 +597,7 @@ const DISTRIBUTION: Group = Group {
                 "the images and their pages, with a real engine in a guest",
                 docker::check,
             ),
-            minutes: 120,
+            minutes: 40,
             concerns: &[
                 "control/packaging",
                 "control/docs/compose.md",
