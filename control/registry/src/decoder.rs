@@ -3,7 +3,7 @@
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use postcard::de_flavors::Flavor;
-use serde::de::DeserializeOwned;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 
 /// A sequence of values in a reader.
 pub(crate) struct Decoder<'r> {
@@ -82,4 +82,15 @@ impl<'de> Flavor<'de> for &'de mut Decoder<'_> {
     fn finalize(self) -> postcard::Result<()> {
         Ok(())
     }
+}
+
+/// Decodes a collection of imbl by way of a `Standard` one with the same encoding. imbl itself
+/// reserves memory for the length that the input states, so a damaged one would end the process.
+pub(crate) fn collected<'de, Standard, Collection, D>(from: D) -> Result<Collection, D::Error>
+where
+    Standard: Deserialize<'de> + IntoIterator,
+    Collection: FromIterator<Standard::Item>,
+    D: Deserializer<'de>,
+{
+    Ok(Standard::deserialize(from)?.into_iter().collect())
 }

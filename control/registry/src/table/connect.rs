@@ -8,11 +8,13 @@ use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{CaRoot, CaSettings};
+use crate::decoder::collected;
 
 /// The CA.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConnectTable {
     pub(crate) trust_domain: Text,
+    #[serde(deserialize_with = "collected::<Vec<Arc<CaRoot>>, _, _>")]
     pub(crate) roots: Vector<Arc<CaRoot>>,
     pub(crate) settings: CaSettings,
     /// The last issued serial number. That of the first root is 1.

@@ -1,10 +1,13 @@
 //! The facts that linked datacenters share.
 
+use std::collections::BTreeMap;
+
 use callboard_proto::text::Text;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Fact, FactKey};
+use crate::decoder::collected;
 
 /// The maximum number of facts. Beyond it, the oldest deletions and denials are forgotten.
 const FACTS_MAX: usize = 8192;
@@ -13,6 +16,7 @@ const FACTS_MAX: usize = 8192;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Federation {
     /// Equal in datacenters that have exchanged them.
+    #[serde(deserialize_with = "collected::<BTreeMap<FactKey, Fact>, _, _>")]
     pub facts: OrdMap<FactKey, Fact>,
     /// The id of the last restore here since the primary changed.
     pub restored: Text,

@@ -34,3 +34,26 @@ fn a_released_checkpoint_is_read_and_written_unchanged() {
         "the checkpoint is written differently"
     );
 }
+
+#[test]
+fn a_huge_length_anywhere_in_a_checkpoint_is_no_reason_to_allocate() {
+    let mut registry = Registry::read_from(&mut &*CHECKPOINT).unwrap();
+    let fact = Fact {
+        version: 1,
+        holds: true,
+    };
+    let facts = &mut registry.federation.facts;
+    facts.insert(FactKey::Admitted("dc2".into()), fact);
+    let whole = bytes(&registry);
+    let read = Registry::read_from(&mut whole.as_slice()).unwrap();
+    assert_eq!(read.federation, registry.federation);
+
+    // No machine has that much memory, so an attempt ends the test.
+    let huge = postcard::to_stdvec(&(1_u64 << 50)).unwrap();
+    for place in 0..whole.len() {
+        let damaged = [&whole[..place], &huge, &whole[place + 1..]].concat();
+        if let Ok(read) = Registry::read_from(&mut damaged.as_slice()) {
+            assert_eq!(read.verify(), Ok(()), "at byte {place}");
+        }
+    }
+}
