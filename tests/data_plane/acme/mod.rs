@@ -176,6 +176,34 @@ fn an_absent_ca_is_named_and_the_old_certificate_stays() {
 
 #[test]
 #[ignore = "needs Pebble: cargo verify"]
+fn an_account_is_kept_when_its_email_address_is_refused() {
+    let node = Node::dev();
+    let _web = start_web(node.http);
+    let pebble = Pebble::start(SIX_DAYS);
+
+    let mut command = Command::new(binaries::sidecar());
+    command
+        .args(["edge", "--control", &node.http.address.to_string()])
+        .args(["--listen", &free_port().to_string()])
+        .args(["--listen-http", &free_port().to_string()])
+        .args(["--route", "shop.test=web", "--acme", "ops@example..test"])
+        .args(["--acme-directory", &pebble.directory(), "--acme-ca-file"])
+        .arg(pebble.api_certificate());
+    let edge = Process::start(&mut command);
+
+    let until_refused = |times| {
+        wait::until_true("a refusal of the address", LIMIT, || {
+            edge.stderr().matches("contact").count() >= times
+        });
+    };
+    until_refused(1);
+    renew_now(node.http);
+    until_refused(2);
+    assert_eq!((pebble.accounts(), pebble.orders()), (1, 0));
+}
+
+#[test]
+#[ignore = "needs Pebble: cargo verify"]
 fn a_refused_order_is_explained_and_no_other_edge_repeats_it_early() {
     let node = Node::dev();
     let web = start_web(node.http);

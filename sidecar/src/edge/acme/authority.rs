@@ -31,8 +31,7 @@ impl Authority {
         Ok(Authority { config, transport })
     }
 
-    /// Opens the `known` account or creates one, and gives it the email address of the settings.
-    /// Returns it also as it is stored.
+    /// Opens the `known` account or creates one. Returns it also as it is stored.
     pub(super) async fn open_account(
         &self,
         known: Option<AcmeAccount>,
@@ -40,7 +39,7 @@ impl Authority {
         let builder = Account::builder_with_http(Box::new(self.transport.clone()));
         let directory = self.config.directory.clone();
 
-        let (account, mut stored) = match known {
+        Ok(match known {
             Some(known) => {
                 let opening = builder.from_parts(known.url.clone(), der_of(&known.key)?, directory);
                 (opening.await?, known)
@@ -58,8 +57,15 @@ impl Authority {
                 };
                 (account, stored)
             }
-        };
+        })
+    }
 
+    /// Gives an account the email address of the settings, unless `stored` says that it has it.
+    pub(super) async fn set_email(
+        &self,
+        account: &Account,
+        stored: &mut AcmeAccount,
+    ) -> Result<(), Error> {
         let email = &self.config.email;
         if stored.email != *email {
             account
@@ -67,7 +73,7 @@ impl Authority {
                 .await?;
             stored.email.clone_from(email);
         }
-        Ok((account, stored))
+        Ok(())
     }
 
     /// Sorts an error by what the operator has to do about it.

@@ -160,9 +160,18 @@ impl Renewer {
     }
 
     async fn open_account(&self, state: &CaState) -> Result<Account, Stop> {
-        let (account, stored) = self.authority.open_account(state.account.clone()).await?;
-        if state.account.as_ref() != Some(&stored) {
-            self.store(|state| state.account = Some(stored.clone()))
+        // A new account is stored first. Otherwise each failure below would create another, of
+        // which a CA allows only a few.
+        let (account, opened) = self.authority.open_account(state.account.clone()).await?;
+        if state.account.is_none() {
+            self.store(|state| state.account = Some(opened.clone()))
+                .await?;
+        }
+
+        let mut updated = opened.clone();
+        self.authority.set_email(&account, &mut updated).await?;
+        if updated != opened {
+            self.store(|state| state.account = Some(updated.clone()))
                 .await?;
         }
         Ok(account)
