@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
 use std::collections::BTreeSet;
+use std::iter::repeat_n;
 
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::member::LONG;
@@ -106,7 +107,9 @@ fn replace_entries(http: &Http, written: &mut Vec<Value>, entries: Vec<Value>) {
 fn outcomes(proxy: &Http, case: u64) -> Option<BTreeSet<String>> {
     let mut connection = Connection::open(proxy.address).ok()?;
     let mut outcomes = BTreeSet::new();
-    for path in PATHS.iter().cycle().take(PATHS.len() * CALLS) {
+    // Each path gets its calls in a row. If two paths to the same two instances took turns, Envoy's
+    // round robin would send each of them to one instance only.
+    for path in PATHS.iter().flat_map(|path| repeat_n(path, CALLS)) {
         let reply = connection.request_with(&[(HEADERS[0], "0")], "GET", path, b"");
         let reply = reply.ok()?;
         if reply.header("x-case")? != case.to_string() {
