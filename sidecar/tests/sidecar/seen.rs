@@ -4,9 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{Instance, Sidecar, config, get, reply, unused_address, upstream};
+use crate::common::program::{control_of, start};
+use crate::common::{Instance, Sidecar, config, get, reply, until, unused_address, upstream};
 use callboard::catalog::Catalog;
 use callboard_sidecar::{LogConfig, LogFormat, LoggedRequests, Source};
+use http::StatusCode;
 use http_body_util::BodyExt;
 use serde_json::Value;
 
@@ -207,4 +209,36 @@ async fn the_admin_port_shows_why_an_instance_is_not_called() {
         "{metrics}"
     );
     sidecar.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_outlier_without_failures_is_shown_as_worse_than_the_others() {
+    let sound = [Instance::named("one").await, Instance::named("two").await];
+    let rejecting = Instance::http1(|_request| async {
+        let mut response = reply("");
+        *response.status_mut() = StatusCode::NOT_FOUND;
+        Some(response)
+    })
+    .await;
+    let control = control_of([sound[0].address, sound[1].address, rejecting.address]).await;
+    let ports = ["--upstream", "web=127.0.0.1:0", "--admin", "127.0.0.1:0"];
+    let program = start(&control, &ports).await;
+    let admin = program.addresses["admin"].as_str().unwrap();
+    let admin = admin.parse().unwrap();
+
+    let row = format!(
+        "<td>web-3<td>{}<td><span class=bad>ejected: it does worse than the others",
+        rejecting.address
+    );
+    let is_logged = || {
+        program.process.stderr().lines().any(|line| {
+            line.contains("instance ejected because it does worse than the others")
+                && line.contains("web-3")
+        })
+    };
+    until(async || {
+        get(program.port("web"), "x", "/").await;
+        get(admin, "x", "/").await.1.contains(&row) && is_logged()
+    })
+    .await;
 }

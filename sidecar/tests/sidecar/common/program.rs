@@ -15,6 +15,11 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A control node that lists one instance for every service.
 pub(crate) async fn control(instance: SocketAddr) -> Instance {
+    control_of([instance]).await
+}
+
+/// A control node that lists these instances for every service, as `SERVICE-1`, `SERVICE-2`, ….
+pub(crate) async fn control_of<const N: usize>(instances: [SocketAddr; N]) -> Instance {
     Instance::http1(move |request| async move {
         let uri = request.uri().to_string();
         if uri.contains("index=7") {
@@ -24,16 +29,32 @@ pub(crate) async fn control(instance: SocketAddr) -> Instance {
         let body = match uri.strip_prefix("/v1/health/service/") {
             Some(rest) => {
                 let name = rest.split('?').next()?;
-                json!([{"Node": {"Node": "n", "Address": "127.0.0.1"}, "Checks": [],
-                    "Service": {"ID": format!("{name}-1"), "Service": name, "Address": "127.0.0.1", "Port": instance.port()}}])
+                let rows = (1..).zip(instances);
+                rows.map(|(number, address)| health_row(name, number, address))
+                    .collect()
             }
             None => json!([]),
         };
         let mut answer = reply(body.to_string());
-        answer.headers_mut().insert("x-consul-index", "7".parse().unwrap());
+        answer
+            .headers_mut()
+            .insert("x-consul-index", "7".parse().unwrap());
         Some(answer)
     })
     .await
+}
+
+fn health_row(service: &str, number: usize, address: SocketAddr) -> Value {
+    json!({
+        "Node": {"Node": "n", "Address": "127.0.0.1"},
+        "Service": {
+            "ID": format!("{service}-{number}"),
+            "Service": service,
+            "Address": "127.0.0.1",
+            "Port": address.port(),
+        },
+        "Checks": [],
+    })
 }
 
 /// The program, and the addresses that it printed.
