@@ -151,6 +151,7 @@ fn write_instance_row(page: &mut String, instance: &InstanceView) {
     let state = match (instance.ejected, instance.failures_in_row) {
         (false, _) => instance.health.to_owned(),
         (true, 0) => "<span class=bad>ejected: it does worse than the others</span>".to_owned(),
+        (true, 1) => "<span class=bad>ejected after a failure</span>".to_owned(),
         (true, failures) => {
             format!("<span class=bad>ejected after {failures} failures in a row</span>")
         }

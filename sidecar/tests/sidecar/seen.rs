@@ -212,6 +212,24 @@ async fn the_admin_port_shows_why_an_instance_is_not_called() {
 }
 
 #[tokio::test]
+async fn a_single_failure_is_named_in_the_singular() {
+    let gone = crate::common::endpoint("gone-1", unused_address());
+    let mut upstream = upstream("gone");
+    upstream.calls.attempts = 1;
+    let mut config = config(vec![upstream]);
+    // The ejection must outlast a pause of this process.
+    config.ejection.pause = config.ejection.pause_max;
+    let catalog = Catalog::fixed([("gone", [gone])]);
+    let sidecar = Sidecar::start(config, Source::Fixed(catalog)).await;
+
+    get(sidecar.port("gone"), "x", "/").await;
+
+    let (_, page) = get(sidecar.addresses.admin, "x", "/").await;
+    assert!(page.contains(">ejected after a failure<"), "{page}");
+    sidecar.end().await.unwrap();
+}
+
+#[tokio::test]
 async fn an_outlier_without_failures_is_shown_as_worse_than_the_others() {
     let sound = [Instance::named("one").await, Instance::named("two").await];
     let rejecting = Instance::http1(|_request| async {
