@@ -149,6 +149,7 @@ impl Cluster {
     }
 
     /// Waits until a filter of `jq` gives this for a response of the API.
+    #[track_caller]
     pub(super) fn until_response(&self, path: &str, filter: &str, expected: &str) {
         let token = r#"-H "X-Consul-Token: $(cat cluster/management.token)""#;
         let get = format!(r#"curl -gfsSk -m 5 {token} "$(cat api)/v1/{path}" | jq -r '{filter}'"#);
