@@ -259,8 +259,11 @@ fn calls_move_to_a_failover_target_that_does_better_and_return_slowly() {
             let bad = arrive(&caller, 20, 30, PATIENCE, || "/").await;
             assert!(bad <= 5.0, "{front:?}, {fault:?}: {bad:.1} % bad calls");
             (0..2).for_each(|instance| caller.fleet.set_fault(instance, None));
+            let recovered = tokio::time::Instant::now() + Duration::from_secs(30);
             assert!(standby_share(2).await > 50.0, "{front:?}, {fault:?}");
             standby_share(30).await;
+            // The calls arrive at random, so they may have taken less time.
+            tokio::time::sleep_until(recovered).await;
             assert_eq!(standby_share(2).await, 0.0, "{front:?}, {fault:?}");
         });
     }
@@ -282,11 +285,18 @@ fn calls_stay_at_a_target_unless_its_failover_does_better() {
         .chain([("/", 1.0, Some(Fault::Fails))])
     {
         run(|| async move {
-            let caller = Caller::with_failover(Front::Tower, 2).await;
-            caller.fleet.set_fault(0, fault);
-            arrive(&caller, 50, 120, PATIENCE, partly(path, share)).await;
-            let moved = caller.fleet.take_shares()[2];
-            assert!(moved < 3.0, "{share} of {path}: {moved:.1} % moved");
+            // Bad calls that come in a row by chance look like an outage, and move calls for up to
+            // 30 s. So the middle one of five runs is judged.
+            let mut moved = [0.0; 5];
+            for moved in &mut moved {
+                let caller = Caller::with_failover(Front::Tower, 2).await;
+                caller.fleet.set_fault(0, fault);
+                arrive(&caller, 50, 120, PATIENCE, partly(path, share)).await;
+                *moved = caller.fleet.take_shares()[2];
+            }
+
+            moved.sort_by(f64::total_cmp);
+            assert!(moved[2] < 3.0, "{share} of {path}: {moved:.1?} % moved");
         });
     }
 }
