@@ -54,7 +54,7 @@ pub(crate) enum Front {
 pub(crate) enum Fault {
     /// It fails at once.
     Fails,
-    /// It fails every second call at once.
+    /// It fails every second call at once, beginning with the first.
     FailsHalf,
     /// It never responds.
     Hangs,
@@ -75,6 +75,7 @@ pub(crate) enum Fault {
 struct Instance {
     fault: Option<Fault>,
     calls: usize,
+    calls_with_fault: usize,
     /// When its queue is empty.
     busy_until: Option<Instant>,
     is_stopped: bool,
@@ -89,7 +90,9 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     pub(crate) fn set_fault(&self, instance: usize, fault: Option<Fault>) {
-        self.instances.lock()[instance].fault = fault;
+        let instance = &mut self.instances.lock()[instance];
+        instance.fault = fault;
+        instance.calls_with_fault = 0;
     }
 
     /// Returns the share of each instance in the calls since the last time, in percent.
@@ -111,12 +114,15 @@ impl Fleet {
     fn plan(&self, port: u16, path: &str) -> (Option<Fault>, u16, Duration) {
         let instance = &mut self.instances.lock()[usize::from(port - FIRST_PORT)];
         instance.calls += 1;
+        instance.calls_with_fault += usize::from(instance.fault.is_some());
         let queued = instance
             .busy_until
             .map_or(Duration::ZERO, |until| until - Instant::now());
         let (status, time) = match (instance.fault, path) {
             (_, BAD_PATH) | (Some(Fault::Fails), _) => (500, Duration::ZERO),
-            (Some(Fault::FailsHalf), _) if instance.calls % 2 == 1 => (500, Duration::ZERO),
+            (Some(Fault::FailsHalf), _) if instance.calls_with_fault % 2 == 1 => {
+                (500, Duration::ZERO)
+            }
             (Some(Fault::FailsSixth), _) if fastrand::u8(..6) == 0 => (500, Duration::ZERO),
             (Some(Fault::Responds(status)), _) => (status, Duration::ZERO),
             (Some(Fault::Stalls | Fault::StallsWithoutLength), _) => (200, Duration::ZERO),

@@ -285,18 +285,11 @@ fn calls_stay_at_a_target_unless_its_failover_does_better() {
         .chain([("/", 1.0, Some(Fault::Fails))])
     {
         run(|| async move {
-            // Bad calls that come in a row by chance look like an outage, and move calls for up to
-            // 30 s. So the middle one of five runs is judged.
-            let mut moved = [0.0; 5];
-            for moved in &mut moved {
-                let caller = Caller::with_failover(Front::Tower, 2).await;
-                caller.fleet.set_fault(0, fault);
-                arrive(&caller, 50, 120, PATIENCE, partly(path, share)).await;
-                *moved = caller.fleet.take_shares()[2];
-            }
-
-            moved.sort_by(f64::total_cmp);
-            assert!(moved[2] < 3.0, "{share} of {path}: {moved:.1?} % moved");
+            let caller = Caller::with_failover(Front::Tower, 2).await;
+            caller.fleet.set_fault(0, fault);
+            arrive(&caller, 50, 120, PATIENCE, partly(path, share)).await;
+            let moved = caller.fleet.take_shares()[2];
+            assert!(moved < 3.0, "{share} of {path}: {moved:.1} % moved");
         });
     }
 }

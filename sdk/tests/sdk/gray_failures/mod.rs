@@ -141,11 +141,8 @@ async fn leaves_and_returns(case: Case, fault: Fault, is_grpc: bool) {
     caller.fleet.set_fault(1, Some(fault));
     let bad = call_for(&caller, case.pace, FAULT_SECONDS).await;
     let limit = if case.pace.rate() < 100 { 5.0 } else { 1.0 };
-    // With few calls to many instances, the broken one may get only one, which may be a good one.
-    let calls_of_each = (case.pace.rate() * FAULT_SECONDS) as usize / case.instances;
-    let may_go_unseen = matches!(fault, Fault::FailsHalf) && calls_of_each < 3;
     assert!(
-        (bad > 0.0 || may_go_unseen) && bad <= limit,
+        bad > 0.0 && bad <= limit,
         "{case:?}, {fault:?}: {bad:.1} % bad calls"
     );
     caller.fleet.set_fault(1, None);
