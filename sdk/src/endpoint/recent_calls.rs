@@ -165,14 +165,12 @@ impl RecentCalls {
     ) -> PeerComparison {
         let baseline = self.baseline(candidate, peers);
 
-        // Any class but a failure may be the right response. It counts against the endpoint only
-        // if the peers have given enough better responses.
-        let has_baseline = if candidate.class == Class::Failed {
-            baseline.all.calls > 0
+        let evidence = if candidate.class == Class::Failed {
+            self.find_loss(candidate, &baseline, bad_min)
         } else {
-            baseline.all.calls - baseline.all.bad >= WINDOW
+            Self::find_doubtful_loss(candidate, &baseline, bad_min)
         };
-        if has_baseline && let Some(evidence) = self.find_loss(candidate, &baseline, bad_min) {
+        if let Some(evidence) = evidence {
             return PeerComparison::Outlier {
                 weight: evidence.weight(),
             };
@@ -185,7 +183,7 @@ impl RecentCalls {
         }
     }
 
-    /// Tests whether the endpoint loses calls that its peers serve. Returns the evidence if chance
+    /// Tests whether the endpoint fails calls that its peers serve. Returns the evidence if chance
     /// does not explain it.
     fn find_loss(
         &self,
@@ -193,6 +191,10 @@ impl RecentCalls {
         baseline: &Baseline,
         bad_min: u32,
     ) -> Option<Evidence> {
+        if baseline.all.calls == 0 {
+            return None;
+        }
+
         let odds = (self.count.load(Relaxed) as f32 * ODDS_PER_CALL).clamp(ODDS_MIN, ODDS_MAX);
         let large = Evidence::of(candidate.bad_calls, bad_min, LARGE_LOSS, |age| {
             baseline.rate_since(age).min(1.0)
@@ -201,11 +203,7 @@ impl RecentCalls {
             return Some(large);
         }
 
-        // A small loss counts only for certain failures, and needs a margin for the error in the
-        // peers' rate.
-        if candidate.class != Class::Failed {
-            return None;
-        }
+        // A small loss needs a margin for the error in the peers' rate.
         let margin = baseline.rate;
         let small = Evidence::of(candidate.bad_calls, bad_min, SMALL_LOSS, |age| {
             (baseline.rate_since(age) + margin).min(1.0)
@@ -216,6 +214,29 @@ impl RecentCalls {
             ODDS_MAX
         };
         (small.strength >= odds.ln()).then_some(small)
+    }
+
+    /// Does the same for a class that may be the right response, such as that of 404.
+    ///
+    /// Healthy services give such responses all the time, so the test is stricter: it looks only
+    /// for a large loss, and requires [`ODDS_MAX`] from the first call on.
+    fn find_doubtful_loss(
+        candidate: OutlierCandidate,
+        baseline: &Baseline,
+        bad_min: u32,
+    ) -> Option<Evidence> {
+        let better_responses = baseline.all.calls - baseline.all.bad;
+        if better_responses < WINDOW {
+            return None;
+        }
+
+        // The peers' rate comes from a small sample. Without a margin, peers that were lucky for a
+        // while would make an ordinary endpoint an outlier.
+        let margin = baseline.standard_error();
+        let evidence = Evidence::of(candidate.bad_calls, bad_min, LARGE_LOSS, |age| {
+            (baseline.rate_since(age) + margin).min(1.0)
+        });
+        (evidence.strength >= ODDS_MAX.ln()).then_some(evidence)
     }
 
     /// Computes the baseline for outlier detection: how often the recent calls to the other
@@ -399,6 +420,12 @@ impl Baseline {
     fn rate_since(&self, age: u32) -> f32 {
         self.since[age as usize].cautious_rate().max(self.rate)
     }
+
+    /// Returns the standard error of [`Self::rate`]. It is 0 if the peers have no bad calls.
+    fn standard_error(&self) -> f32 {
+        let calls = self.all.calls.max(1) as f32;
+        (self.rate * (1.0 - self.rate) / calls).sqrt()
+    }
 }
 
 impl PeerCalls {
@@ -425,9 +452,19 @@ impl PeerCalls {
 mod tests {
     use super::*;
 
+    /// [`until_outlier_of`] for calls that fail.
+    fn until_outlier(
+        endpoints: u32,
+        calls: u32,
+        is_bad: impl FnMut(u32, u32) -> bool,
+    ) -> Option<u32> {
+        until_outlier_of(Class::Failed, endpoints, calls, is_bad)
+    }
+
     /// Calls the endpoints in turn, and returns the number of bad calls of endpoint 0 until an
     /// endpoint is an outlier.
-    fn until_outlier(
+    fn until_outlier_of(
+        bad_class: Class,
         endpoints: u32,
         calls: u32,
         mut is_bad: impl FnMut(u32, u32) -> bool,
@@ -439,7 +476,7 @@ mod tests {
             let key = call % endpoints;
             let history = &mut histories[key as usize];
             let is_bad = is_bad(key, call);
-            let class = if is_bad { Class::Failed } else { Class::Good };
+            let class = if is_bad { bad_class } else { Class::Good };
             history.push(class, 0);
             recent.add(key, class, history);
             bad += u32::from(is_bad && key == 0);
@@ -504,6 +541,35 @@ mod tests {
                 });
                 assert_eq!(found, None, "{endpoints} endpoints that fail at {rate}");
             }
+        }
+    }
+
+    #[test]
+    fn a_few_404s_that_peers_do_not_have_make_an_outlier() {
+        for endpoints in [3, 5, 50] {
+            for start in [20, 10_000] {
+                let bad = until_outlier_of(Class::NotFound, endpoints, 20_000, |key, call| {
+                    key == 0 && call >= start
+                });
+                assert!(
+                    bad.is_some_and(|bad| (4..=6).contains(&bad)),
+                    "{bad:?} of {endpoints} endpoints, from call {start}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_status_of_all_endpoints_seldom_makes_an_outlier() {
+        for endpoints in [2, 5] {
+            let finds_outlier = |seed: &u64| {
+                let mut random = fastrand::Rng::with_seed(*seed);
+                let is_bad = |_, _| random.f32() < 0.05;
+                until_outlier_of(Class::NotFound, endpoints, 4_000, is_bad).is_some()
+            };
+
+            let callers = (0..500).filter(finds_outlier).count();
+            assert!(callers <= 4, "{callers} of 500, at {endpoints} endpoints");
         }
     }
 }
