@@ -168,8 +168,8 @@ fn bad_call_bits(stats: &EndpointStats) -> u64 {
     }
 }
 
-/// Returns the share of bad calls among the fresh ones of a failover. Those of an earlier
-/// incident must not keep calls away from it.
+/// Estimates a failover's share of bad calls from its fresh ones. Those of an earlier incident
+/// must not keep calls away from it.
 pub(crate) fn bad_rate<'a>(usable: impl Iterator<Item = &'a EndpointStats>) -> f32 {
     let mut bad_calls = 0;
     let mut calls = 0;
@@ -182,9 +182,12 @@ pub(crate) fn bad_rate<'a>(usable: impl Iterator<Item = &'a EndpointStats>) -> f
     }
 
     // One bad call proves nothing.
-    if bad_calls > 1 {
-        bad_calls as f32 / calls as f32
-    } else {
-        0.0
+    if bad_calls <= 1 {
+        return 0.0;
     }
+
+    // A failover has had few calls, so two bad and two good ones are added (the estimate of
+    // Agresti and Coull). Otherwise two unlucky calls would keep all others away from it until they
+    // are stale, and a few lucky ones would attract calls that it serves no better.
+    (bad_calls + 2) as f32 / (calls + 4) as f32
 }

@@ -295,6 +295,38 @@ fn calls_stay_at_a_target_unless_its_failover_does_better() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
+fn a_failover_target_whose_first_calls_were_lucky_does_not_keep_the_calls() {
+    // About one seed in twenty has such luck.
+    for seed in [104_729, 5_864_824, 10_996_545, 11_834_377] {
+        run(|| async move {
+            fastrand::seed(seed);
+            let caller = Caller::with_failover(Front::Tower, 2).await;
+            arrive(&caller, 50, 120, PATIENCE, partly(BAD_PATH, 0.2)).await;
+            let moved = caller.fleet.take_shares()[2];
+            assert!(moved < 3.0, "seed {seed}: {moved:.1} % moved");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
+fn a_failover_target_whose_first_calls_were_unlucky_still_gets_the_calls() {
+    for seed in 0..100 {
+        run(|| async move {
+            fastrand::seed(seed);
+            let caller = Caller::with_failover(Front::Tower, 2).await;
+            (0..2).for_each(|instance| caller.fleet.set_fault(instance, Some(Fault::Fails)));
+            caller.fleet.set_fault(2, Some(Fault::FailsSixth));
+
+            arrive(&caller, 20, 30, PATIENCE, || "/").await;
+            let moved = caller.fleet.take_shares()[2];
+            assert!(moved > 75.0, "seed {seed}: {moved:.1} % moved");
+        });
+    }
+}
+
+#[test]
 fn a_failover_target_is_used_although_it_failed_in_an_earlier_incident() {
     for local in [1, 2, 6] {
         run(|| async move {
