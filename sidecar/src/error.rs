@@ -8,7 +8,6 @@ use std::path::PathBuf;
 
 /// Why the sidecar did not start, or stopped early.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The settings are invalid or contradict each other; nothing was started.
     #[error("{message}")]
@@ -109,18 +108,6 @@ impl Error {
             Error::Usage { .. } => 2,
             _ => 1,
         }
-    }
-
-    /// Returns whether another start with the same settings may succeed.
-    #[must_use]
-    pub fn is_retryable(&self) -> bool {
-        !matches!(
-            self,
-            Error::Usage { .. }
-                | Error::Client(_)
-                | Error::Upstream { .. }
-                | Error::Register { .. }
-        )
     }
 
     /// A suggestion for the user, if there is one.

@@ -4,6 +4,9 @@
 //! the request. It also registers the application and deregisters it before it stops. Discovery,
 //! balancing, pooling and retries are those of the SDK (`callboard`).
 //!
+//! This crate is internal to the program `callboard-sidecar`: its items can change in any version.
+//! Only those that the binary and the tests use are public.
+//!
 //! # Layers
 //!
 //! Each module imports only those before it.
@@ -61,16 +64,14 @@ mod web_client;
 mod worker;
 
 pub use config::{
-    CallConfig, CallerConfig, Config, ControlConfig, EdgeConfig, EdgeFlags, EjectionConfig,
-    ExtendedConfig, Flags, Hash, HashBy, HostPattern, InboundConfig, ListenAddress, LogConfig,
-    LogFormat, LoggedRequests, OutboundConfig, PodConfig, Policy, Protocol, ProxyProtocol,
-    RedirectConfig, RouteConfig, RouteMatch, Selection, ServiceConfig, Timeouts, TrustedEdge,
-    UpstreamConfig, UpstreamTls,
+    CallConfig, Config, ControlConfig, EdgeFlags, EjectionConfig, Flags, Hash, HashBy,
+    ListenAddress, LogConfig, LogFormat, LoggedRequests, OutboundConfig, Policy, Protocol,
+    ProxyProtocol, ServiceConfig, Timeouts, UpstreamConfig,
 };
 pub use docker::{DockerFlags, register_containers};
 pub use error::Error;
 pub use ports::inherited::Inherited;
 pub use server::addresses::Addresses;
-pub use server::lifecycle::{ExtendedLifecycle, Lifecycle};
+pub use server::lifecycle::Lifecycle;
 pub use server::start::Server;
 pub use upstreams::directory::Source;

@@ -4,45 +4,37 @@ use std::path::PathBuf;
 
 use callboard_proto::api::acme::is_email_address;
 use http::Uri;
+use serde::Serialize;
 
 use super::edge::EdgeLayer;
-use super::extended::ExtendedConfig;
+use super::shown;
 use crate::error::Error;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// The CA of an edge, and its account there.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct AcmeConfig {
+    #[serde(rename = "acme")]
     pub(crate) email: String,
     /// The URL of the CA's directory.
+    #[serde(rename = "acme_directory")]
     pub(crate) directory: String,
     /// The CAs that are trusted for that URL, instead of the system's.
+    #[serde(rename = "acme_ca_file", serialize_with = "shown::optional_path")]
     pub(crate) ca_file: Option<PathBuf>,
 }
 
-impl ExtendedConfig {
-    /// Returns none unless this is an edge that uses ACME.
-    pub(crate) fn acme(&self) -> Option<AcmeConfig> {
-        let edge = self.written.edge.as_ref()?;
-        let directory = edge.acme_directory.as_deref().unwrap_or(LETS_ENCRYPT);
-        Some(AcmeConfig {
-            email: edge.acme.clone()?,
-            directory: directory.to_owned(),
-            ca_file: edge.acme_ca_file.clone(),
-        })
-    }
-}
-
 impl EdgeLayer {
-    pub(super) fn check_acme(&self) -> Result<(), Error> {
+    /// Validates the settings of ACME, and fills in their defaults. Returns none without `acme`.
+    pub(super) fn finish_acme(&self) -> Result<Option<AcmeConfig>, Error> {
         let Some(email) = &self.acme else {
             if self.acme_directory.is_some() || self.acme_ca_file.is_some() {
                 return Err(Error::usage(
                     "edge: acme_directory and acme_ca_file need acme",
                 ));
             }
-            return Ok(());
+            return Ok(None);
         };
 
         if !is_email_address(email) {
@@ -50,12 +42,18 @@ impl EdgeLayer {
                 "edge: acme takes an email address such as ops@example.com, not {email:?}"
             )));
         }
-        match &self.acme_directory {
-            Some(url) if !is_https_url(url) => Err(Error::usage(format!(
-                "edge: acme_directory takes a URL that begins with https://, not {url:?}"
-            ))),
-            _ => Ok(()),
+        let directory = self.acme_directory.as_deref().unwrap_or(LETS_ENCRYPT);
+        if !is_https_url(directory) {
+            return Err(Error::usage(format!(
+                "edge: acme_directory takes a URL that begins with https://, not {directory:?}"
+            )));
         }
+
+        Ok(Some(AcmeConfig {
+            email: email.clone(),
+            directory: directory.to_owned(),
+            ca_file: self.acme_ca_file.clone(),
+        }))
     }
 }
 

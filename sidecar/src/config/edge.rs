@@ -6,12 +6,14 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
+use super::acme::AcmeConfig;
 use super::address::{ListenAddress, all_addresses};
 use super::calls::{CallConfig, CallsLayer};
 use super::redirect::RedirectConfig;
 use super::route::{RouteConfig, RouteMatch};
+use super::shown;
 use super::table::table;
 use super::upstream::Protocol;
 use super::upstream_layer::UpstreamLayer;
@@ -29,30 +31,41 @@ const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
 /// The ports at which a sidecar accepts traffic from outside, and their routes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EdgeConfig {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct EdgeConfig {
     /// The port of the HTTP routes, if there are any. It speaks TLS with a `cert_dir` or ACME.
-    pub listen: Option<SocketAddr>,
+    pub(crate) listen: Option<SocketAddr>,
     /// The port that redirects plain HTTP to HTTPS.
-    pub listen_http: Option<SocketAddr>,
+    #[serde(serialize_with = "shown::address_or_off")]
+    pub(crate) listen_http: Option<SocketAddr>,
     /// The directory with the certificates and their keys.
-    pub cert_dir: Option<PathBuf>,
+    #[serde(serialize_with = "shown::optional_path")]
+    pub(crate) cert_dir: Option<PathBuf>,
+    /// The CA from which the edge gets certificates.
+    #[serde(flatten)]
+    pub(crate) acme: Option<AcmeConfig>,
+    /// Whether the HTTP routes compress their responses.
+    pub(crate) compress: bool,
     /// The routes. Without any, the `ingress-gateway` entry of the sidecar's name has them.
-    pub routes: Vec<RouteConfig>,
+    pub(crate) routes: Vec<RouteConfig>,
     /// The routes that redirect. They apply at the HTTP ports of that entry too.
-    pub redirects: Vec<RedirectConfig>,
+    #[serde(serialize_with = "shown::each")]
+    pub(crate) redirects: Vec<RedirectConfig>,
     /// The address at which the ports of that entry listen.
-    pub bind: IpAddr,
-    /// How the services of that entry are called.
-    pub calls: CallConfig,
+    pub(crate) bind: IpAddr,
+    /// How the services of that entry are called: the top-level table `calls`.
+    #[serde(skip)]
+    pub(crate) calls: CallConfig,
     /// The proxies whose forwarding headers are believed.
-    pub trusted_proxies: Vec<IpNet>,
+    #[serde(serialize_with = "shown::each")]
+    pub(crate) trusted_proxies: Vec<IpNet>,
     /// The load balancers that begin each connection with a header of the PROXY protocol.
-    pub proxy_protocol_from: Vec<IpNet>,
+    #[serde(serialize_with = "shown::each")]
+    pub(crate) proxy_protocol_from: Vec<IpNet>,
     /// The open connections of one client.
-    pub client_connections_max: u32,
+    pub(crate) client_connections_max: u32,
     /// The requests that one client has in flight.
-    pub client_requests_max: u32,
+    pub(crate) client_requests_max: u32,
 }
 
 impl EdgeConfig {
@@ -166,8 +179,7 @@ table! {
             help = "Requests that one client has in flight [default: 1000]"
         )]
         pub(super) client_requests_max: Option<u32>,
-    }
-    added {
+
         /// Email address for an account at the CA. With it, the edge gets and renews the
         /// certificates of its hosts by ACME, and accepts the CA's terms. Default: no ACME.
         #[arg(
@@ -195,7 +207,7 @@ table! {
         /// change needs a restart. Default: false.
         #[serde(default)]
         #[arg(long, help = "Compress responses with text, such as HTML and JSON, with gzip")]
-        pub(crate) compress: bool,
+        pub(super) compress: bool,
     }
 }
 
@@ -267,7 +279,7 @@ impl EdgeLayer {
         calls: &CallConfig,
         connections_max: usize,
     ) -> Result<EdgeConfig, Error> {
-        self.check_acme()?;
+        let acme = self.finish_acme()?;
         let mut routes = Vec::new();
         for route in self.routes {
             routes.push(finish_route(route, general, calls)?);
@@ -278,7 +290,7 @@ impl EdgeLayer {
             ));
         }
 
-        let has_acme = self.acme.is_some();
+        let has_acme = acme.is_some();
         let has_tls = self.cert_dir.is_some() || has_acme;
         let bind = self.bind.unwrap_or_else(all_addresses);
         let listen = http_port(self.listen, &routes, has_tls)?;
@@ -324,6 +336,8 @@ impl EdgeLayer {
             listen,
             listen_http,
             cert_dir: self.cert_dir,
+            acme,
+            compress: self.compress,
             routes,
             redirects: self.redirects.into_iter().map(|Parsed(it)| it).collect(),
             bind,

@@ -17,7 +17,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::config::{ExtendedConfig, Flags};
+    use crate::config::{Config, Flags};
     use crate::error::Error;
 
     #[derive(Parser)]
@@ -28,9 +28,9 @@ mod tests {
         edge: EdgeFlags,
     }
 
-    fn load(line: &str) -> Result<ExtendedConfig, Error> {
+    fn load(line: &str) -> Result<Config, Error> {
         let command = Command::parse_from(["edge"].into_iter().chain(line.split_whitespace()));
-        ExtendedConfig::load(command.flags.with_edge(command.edge))
+        Config::load(command.flags.with_edge(command.edge))
     }
 
     #[test]
@@ -61,7 +61,7 @@ mod tests {
             let config = load(line).unwrap();
             assert_eq!(config.name(), Some("edge"));
 
-            let edge = config.base.edge.unwrap();
+            let edge = config.edge.unwrap();
             let ports = [edge.listen, edge.listen_http].map(|it| Some(it?.port()));
             assert_eq!(ports, [listen, listen_http], "{line}");
             assert!(edge.listen.is_none_or(|it| it.ip().is_unspecified()));

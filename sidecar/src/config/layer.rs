@@ -13,11 +13,11 @@ use super::check::check;
 use super::edge::{self, EdgeLayer};
 use super::inbound::InboundLayer;
 use super::log::LogLayer;
+use super::policy::Policy;
 use super::service::{Role, ServiceLayer};
-use super::settings::{CallerConfig, Config, ControlConfig, OutboundConfig};
-use super::table::{Added, Setting as _, table};
+use super::settings::{CallerConfig, Config, ControlConfig, Login, OutboundConfig};
+use super::table::{Setting as _, table};
 use super::timeouts::TimeoutsLayer;
-use super::upstream::Policy;
 use super::upstream_layer::UpstreamLayer;
 use super::value::{Listen, Parsed};
 use crate::error::Error;
@@ -275,15 +275,6 @@ impl Layer {
         self.merge(lower)
     }
 
-    /// Returns the settings that are set, and for which [`Config`] has no field.
-    pub(super) fn added_settings(&self) -> Vec<Added> {
-        let of_edge = self
-            .edge
-            .iter()
-            .flat_map(|edge| Added::within("edge", edge));
-        self.added().into_iter().chain(of_edge).collect()
-    }
-
     /// Turns the merged flags, environment and settings file into the sidecar's `Config`: fills in
     /// the defaults, and validates the result. Reads the token file, if there is one.
     pub(crate) fn finish(mut self) -> Result<Config, Error> {
@@ -397,17 +388,18 @@ fn read_token_file(path: PathBuf) -> Result<(Option<String>, Option<PathBuf>), E
     }
 }
 
-/// Returns the auth method and the file with the bearer token; none without a login.
 fn login(
     auth_method: Option<String>,
     bearer_token_file: Option<PathBuf>,
-) -> Result<Option<(String, PathBuf)>, Error> {
-    match (auth_method, bearer_token_file) {
-        (Some(method), Some(file)) => Ok(Some((method, file))),
-        (Some(method), None) => Ok(Some((method, SERVICE_ACCOUNT_TOKEN.into()))),
-        (None, Some(_)) => Err(Error::usage(
+) -> Result<Option<Login>, Error> {
+    if auth_method.is_none() && bearer_token_file.is_some() {
+        return Err(Error::usage(
             "bearer_token_file is given, but no auth_method",
-        )),
-        (None, None) => Ok(None),
+        ));
     }
+
+    Ok(auth_method.map(|auth_method| Login {
+        auth_method,
+        bearer_token_file: bearer_token_file.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into()),
+    }))
 }

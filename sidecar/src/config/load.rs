@@ -1,7 +1,6 @@
 //! Builds the settings from the command line, the environment and the settings file, in this order
 //! of precedence.
 
-use super::extended::ExtendedConfig;
 use super::file;
 use super::flags::Flags;
 use super::layer::Layer;
@@ -9,13 +8,13 @@ use super::pod;
 use super::settings::Config;
 use crate::error::Error;
 
-impl ExtendedConfig {
+impl Config {
     /// Reads the flags, the environment, and the file that they name.
     ///
     /// # Errors
     /// [`Error::Usage`] when a setting is unknown, malformed or contradicts another;
     /// [`Error::ReadFile`] when the file cannot be read. Nothing was started.
-    pub fn load(flags: Flags) -> Result<ExtendedConfig, Error> {
+    pub fn load(flags: Flags) -> Result<Config, Error> {
         let path = flags.config.clone();
         let file = match &path {
             Some(path) => file::read(path)?,
@@ -40,22 +39,12 @@ impl ExtendedConfig {
         })
     }
 
-    /// Parses the text of a settings file alone, like [`ExtendedConfig::load`] without flags.
+    /// Parses the text of a settings file alone, like [`Config::load`] without flags.
     ///
     /// # Errors
-    /// [`Error::Usage`] as for [`ExtendedConfig::load`].
-    pub fn from_toml(text: &str) -> Result<ExtendedConfig, Error> {
+    /// [`Error::Usage`] as for [`Config::load`].
+    pub fn from_toml(text: &str) -> Result<Config, Error> {
         finish(file::parse(text, file::Format::Toml)?)
-    }
-}
-
-impl Config {
-    /// Reads the flags, the environment, and the file that they name.
-    ///
-    /// # Errors
-    /// As [`ExtendedConfig::load`].
-    pub fn load(flags: Flags) -> Result<Config, Error> {
-        ExtendedConfig::load(flags).and_then(ExtendedConfig::into_base)
     }
 
     /// Returns the JSON schema of the settings file.
@@ -63,23 +52,13 @@ impl Config {
     pub fn schema() -> serde_json::Value {
         schemars::schema_for!(Layer).to_value()
     }
-
-    /// Parses the text of a settings file alone, like [`Config::load`] without flags.
-    ///
-    /// # Errors
-    /// [`Error::Usage`] as for [`Config::load`].
-    pub fn from_toml(text: &str) -> Result<Config, Error> {
-        ExtendedConfig::from_toml(text).and_then(ExtendedConfig::into_base)
-    }
 }
 
 /// Fills in the defaults: first those of a pod, if the settings ask for them.
-fn finish(mut layer: Layer) -> Result<ExtendedConfig, Error> {
+fn finish(mut layer: Layer) -> Result<Config, Error> {
     let pod = layer.pod.then(|| pod::complete(&mut layer)).transpose()?;
-    let written = Box::new(layer.clone());
-    let base = Config {
+    Ok(Config {
         pod,
         ..layer.finish()?
-    };
-    Ok(ExtendedConfig { base, written })
+    })
 }

@@ -18,6 +18,7 @@ pub struct LogConfig {
     /// The format of a line.
     pub format: LogFormat,
     /// The file; standard error if `None`.
+    #[serde(serialize_with = "shown::optional_path")]
     pub file: Option<PathBuf>,
     /// With `all`: the percentage of successful requests that are logged.
     pub sample: Option<u8>,

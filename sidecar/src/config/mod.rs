@@ -2,8 +2,8 @@
 //!
 //! Flags override the environment, which overrides the file, which overrides the defaults. Each
 //! setting is declared once, in a `table` of `layer`. `flags` and `file` read such layers,
-//! `settings`, `upstream`, `calls` and `edge` hold the result, and `extended` the settings that are
-//! added to it. The whole [`Config`] is only used to start things; the path of a request gets the
+//! `settings`, `upstream`, `calls` and `edge` hold the result, and `reload` says which parts of it
+//! can change. The whole [`Config`] is only used to start things; the path of a request gets the
 //! small structs.
 
 mod acme;
@@ -12,7 +12,6 @@ mod calls;
 mod check;
 mod edge;
 mod edge_flags;
-mod extended;
 mod file;
 mod flags;
 mod inbound;
@@ -20,7 +19,9 @@ mod layer;
 mod load;
 mod log;
 mod pod;
+mod policy;
 mod redirect;
+mod reload;
 mod route;
 mod selection;
 mod service;
@@ -39,21 +40,18 @@ pub(crate) use acme::AcmeConfig;
 pub use address::ListenAddress;
 pub use calls::{CallConfig, EjectionConfig};
 pub(crate) use check::check;
-pub use edge::EdgeConfig;
+pub(crate) use edge::EdgeConfig;
 pub use edge_flags::EdgeFlags;
-pub use extended::ExtendedConfig;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
-pub use redirect::RedirectConfig;
+pub use policy::{Hash, HashBy, Policy};
 pub(crate) use redirect::RedirectTarget;
-pub(crate) use route::is_host_name;
-pub use route::{HostPattern, RouteConfig, RouteMatch};
-pub use selection::Selection;
-pub use settings::{
-    CallerConfig, Config, ControlConfig, InboundConfig, OutboundConfig, PodConfig, ServiceConfig,
-    Timeouts,
-};
+pub(crate) use route::{HostPattern, RouteMatch, is_host_name};
+pub(crate) use selection::Selection;
+pub(crate) use settings::InboundConfig;
+pub use settings::{Config, ControlConfig, OutboundConfig, ServiceConfig, Timeouts};
 pub(crate) use spelling::nearest;
-pub use trusted_edge::TrustedEdge;
-pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig, UpstreamTls};
+pub(crate) use trusted_edge::TrustedEdge;
+pub(crate) use upstream::UpstreamTls;
+pub use upstream::{Protocol, UpstreamConfig};
 pub use value::ProxyProtocol;

@@ -9,7 +9,7 @@ use super::route::{HostPattern, RouteMatch, is_host_name};
 
 /// Sends the clients of a host or a path elsewhere.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RedirectConfig {
+pub(crate) struct RedirectConfig {
     pub(crate) host: HostPattern,
     /// As that of a route.
     pub(crate) path: String,

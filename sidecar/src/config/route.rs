@@ -5,24 +5,27 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use callboard_proto::enforce::normal_path;
+use serde::Serialize;
 
 use super::address::ListenAddress;
+use super::shown;
 use super::upstream::UpstreamConfig;
 
 /// Leads some of the traffic of an edge to a service.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RouteConfig {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct RouteConfig {
     /// The traffic that it takes.
-    pub from: RouteMatch,
+    #[serde(serialize_with = "shown::text")]
+    pub(crate) from: RouteMatch,
     /// Whether the path that has matched is removed from requests.
-    pub strip: bool,
+    pub(crate) strip: bool,
     /// The service, and how it is called. It has no port of its own.
-    pub to: UpstreamConfig,
+    pub(crate) to: UpstreamConfig,
 }
 
 /// The traffic that a route takes. Its text is `[HOST][/PATH]`, or `[ADDRESS]:PORT` for TCP.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RouteMatch {
+pub(crate) enum RouteMatch {
     /// HTTP requests.
     Http {
         /// Their host.
@@ -36,7 +39,7 @@ pub enum RouteMatch {
 
 /// The hosts that a route takes, in lower case.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HostPattern {
+pub(crate) enum HostPattern {
     /// One host.
     Exact(String),
     /// The hosts with this end, which begins with a dot: `*.example.com`.

@@ -4,19 +4,19 @@
 use callboard::balance::EndpointFilter;
 use callboard::route::{RuleError, Subset};
 use callboard_proto::config_entry::Subset as SubsetEntry;
+use serde::Serialize;
 
 /// The conditions on the instances of an upstream. An instance must meet all that are set.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Selection {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Selection {
     /// A tag, in any case.
-    pub tag: Option<String>,
+    pub(crate) tag: Option<String>,
     /// A filter expression on the rows of `/v1/health/service`.
-    pub filter: Option<String>,
+    pub(crate) filter: Option<String>,
     /// The name or id of a prepared query, whose result replaces the instances of the service.
-    pub query: Option<String>,
+    pub(crate) query: Option<String>,
     /// The name of the port to call instead of the default one.
-    pub port: Option<String>,
+    pub(crate) port: Option<String>,
 }
 
 /// What is wrong with a filter expression.

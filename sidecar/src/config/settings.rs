@@ -5,36 +5,44 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::json;
 
 use super::address::ListenAddress;
 use super::calls::{CallConfig, EjectionConfig};
 use super::edge::EdgeConfig;
 use super::log::LogConfig;
+use super::policy::Policy;
 use super::shown;
 use super::trusted_edge::TrustedEdge;
-use super::upstream::{Policy, Protocol, UpstreamConfig};
+use super::upstream::{Protocol, UpstreamConfig};
 use super::value::ProxyProtocol;
 
 /// The settings of a sidecar.
 ///
-/// This struct and its parts keep their fields. New settings are in
-/// [`ExtendedConfig`](crate::ExtendedConfig).
-#[derive(Debug, Clone)]
+/// It is serialized with the keys of the settings file, so `/config` shows every field that is not
+/// skipped. The admin port has no authentication: skip a secret.
+#[derive(Debug, Clone, Serialize)]
 pub struct Config {
     /// The control nodes.
+    #[serde(flatten)]
     pub control: ControlConfig,
     /// The local application to register, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceConfig>,
     /// The local application, if it has a name but no port.
-    pub caller: Option<CallerConfig>,
+    #[serde(flatten)]
+    pub(crate) caller: Option<CallerConfig>,
     /// A port in front of the registered application.
-    pub inbound: Option<InboundConfig>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) inbound: Option<InboundConfig>,
     /// Ports for traffic from outside.
-    pub edge: Option<EdgeConfig>,
+    pub(crate) edge: Option<EdgeConfig>,
     /// Services with a local port of their own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub upstreams: Vec<UpstreamConfig>,
     /// The shared outbound port.
+    #[serde(flatten)]
     pub outbound: Option<OutboundConfig>,
     /// When an instance is ejected.
     pub ejection: EjectionConfig,
@@ -44,18 +52,19 @@ pub struct Config {
     /// sampled.
     pub trace_sample: Option<u8>,
     /// Where `/ready`, `/live` and `/metrics` are served.
-    pub admin: SocketAddr,
+    pub(crate) admin: SocketAddr,
     /// What a Kubernetes pod adds, if the defaults are those of one.
-    pub pod: Option<PodConfig>,
+    #[serde(serialize_with = "shown::is_present")]
+    pub(crate) pod: Option<PodConfig>,
     /// Whether the admin port serves `/drain` and `/drained`.
-    pub drain_hooks: bool,
+    pub(crate) drain_hooks: bool,
     /// Worker threads, each with its own listeners and connections.
     pub threads: usize,
     /// Time limits.
     pub timeouts: Timeouts,
     /// The maximum number of open client connections of all threads; further ones wait in the
     /// kernel's queue.
-    pub connections_max: usize,
+    pub(crate) connections_max: usize,
 }
 
 impl Default for Config {
@@ -117,6 +126,18 @@ impl Config {
             .is_some_and(|service| service.port == 0)
     }
 
+    /// Returns whether the local application has a name but no port.
+    #[must_use]
+    pub fn only_calls(&self) -> bool {
+        self.caller.is_some()
+    }
+
+    /// Returns whether the sidecar accepts traffic from outside.
+    #[must_use]
+    pub fn is_edge(&self) -> bool {
+        self.edge.is_some()
+    }
+
     /// Returns whether connections use certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.inbound.as_ref().is_some_and(|inbound| inbound.mesh)
@@ -141,73 +162,27 @@ impl Config {
         let routes = self.edge.iter().flat_map(|edge| &edge.routes);
         routes.map(|route| &route.to)
     }
-
-    /// Returns whether a reload can give the edge the settings of `new`: both have one, and take
-    /// its routes from the same source.
-    pub(crate) fn can_reload_edge(&self, new: &Config) -> bool {
-        let source = |config: &Config| config.edge.as_ref().map(EdgeConfig::follows_entry);
-        source(self) == source(new)
-    }
-
-    /// Returns the names of the settings that differ in `new` but that a reload cannot apply, so
-    /// that the operator can be told to restart the sidecar.
-    #[must_use]
-    pub fn needs_restart(&self, new: &Config) -> Vec<&'static str> {
-        // Three timeouts are read only at startup. A reload applies the others to the upstreams,
-        // but not to the inbound port, so with such a port any changed timeout needs a restart.
-        let startup_timeouts_differ = self.timeouts.request_header != new.timeouts.request_header
-            || self.timeouts.idle != new.timeouts.idle
-            || self.timeouts.discover != new.timeouts.discover;
-        let inbound_timeouts_differ = self.inbound.is_some() && self.timeouts != new.timeouts;
-
-        let changed = [
-            ("control", self.control != new.control),
-            (
-                "service",
-                self.service != new.service || self.caller != new.caller,
-            ),
-            ("inbound", self.inbound != new.inbound),
-            ("edge (with or without routes)", !self.can_reload_edge(new)),
-            ("outbound", self.outbound != new.outbound),
-            ("ejection", self.ejection != new.ejection),
-            ("access_log", self.access_log != new.access_log),
-            ("trace_sample", self.trace_sample != new.trace_sample),
-            ("admin", self.admin != new.admin),
-            ("drain_hooks", self.drain_hooks != new.drain_hooks),
-            ("threads", self.threads != new.threads),
-            (
-                "connections_max",
-                self.connections_max != new.connections_max,
-            ),
-            (
-                "timeouts (request_header, idle, discover)",
-                startup_timeouts_differ,
-            ),
-            ("timeouts (at the inbound port)", inbound_timeouts_differ),
-        ];
-        changed
-            .into_iter()
-            .filter(|(_, changed)| *changed)
-            .map(|(key, _)| key)
-            .collect()
-    }
 }
 
 /// The control nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ControlConfig {
     /// Addresses of control nodes or Consul agents; the SDK prefers the healthy ones.
+    #[serde(rename = "control")]
     pub servers: Vec<String>,
     /// The token sent with every request.
+    #[serde(skip)]
     pub token: Option<String>,
     /// A file with the token, which is followed and takes precedence.
+    #[serde(skip)]
     pub token_file: Option<PathBuf>,
-    /// The auth method and the file with the bearer token for a login, which takes precedence over
-    /// both.
-    pub login: Option<(String, PathBuf)>,
+    /// A login, which takes precedence over both.
+    #[serde(flatten)]
+    pub login: Option<Login>,
     /// The datacenter to query; by default the control node's own.
     pub datacenter: Option<String>,
     /// The directory for the last known catalog, which serves a start without a control node.
+    #[serde(serialize_with = "shown::optional_path")]
     pub cache_dir: Option<PathBuf>,
 }
 
@@ -224,14 +199,24 @@ impl Default for ControlConfig {
     }
 }
 
+/// How the sidecar obtains its token from an auth method.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Login {
+    /// The name of the method.
+    pub auth_method: String,
+    /// The file with the proof that the method accepts.
+    #[serde(serialize_with = "shown::path")]
+    pub bearer_token_file: PathBuf,
+}
+
 /// What a Kubernetes pod adds to the other settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PodConfig {
+pub(crate) struct PodConfig {
     /// Whether the application gets its name from the login. Until then, it has that of the service
     /// account.
-    pub is_named_by_login: bool,
+    pub(crate) is_named_by_login: bool,
     /// The CA of the control nodes, unless the environment names one.
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
 /// The local application, as it is registered.
@@ -277,55 +262,66 @@ pub struct ServiceConfig {
 
 /// A local application that only calls, such as a queue worker. It is not registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CallerConfig {
+pub(crate) struct CallerConfig {
     /// Its name in certificates, intentions and summaries of calls.
-    pub name: String,
+    pub(crate) name: String,
     /// Whether it waits for its certificate at the start, instead of obtaining it for the first
     /// call into the mesh.
-    pub mesh: bool,
+    pub(crate) mesh: bool,
+}
+
+/// A settings file has these two keys in the tables of a registered application.
+impl Serialize for CallerConfig {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        json!({"service": {"name": self.name}, "inbound": {"mesh": self.mesh}}).serialize(out)
+    }
 }
 
 /// A port in front of the local application. It is registered instead of the application's own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct InboundConfig {
+pub(crate) struct InboundConfig {
     /// Where it listens for callers.
-    pub listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     /// The protocol of the application.
-    pub protocol: Protocol,
+    pub(crate) protocol: Protocol,
     /// Concurrent requests; further ones are refused.
     #[serde(serialize_with = "shown::limit")]
-    pub requests_max: u32,
+    pub(crate) requests_max: u32,
     /// Whether callers need a certificate of the registry's CA, and the permission of its
     /// intentions.
-    pub mesh: bool,
+    pub(crate) mesh: bool,
     /// With `mesh`: the paths that are also served in plaintext.
-    pub expose: Vec<String>,
+    pub(crate) expose: Vec<String>,
     /// With `mesh`: whether the application may also listen on the address of its host.
-    pub allow_open_port: bool,
+    pub(crate) allow_open_port: bool,
     /// The edges that are left out of `X-Forwarded-For`.
     #[serde(serialize_with = "shown::each")]
-    pub trusted_edges: Vec<TrustedEdge>,
+    pub(crate) trusted_edges: Vec<TrustedEdge>,
     /// Where the application listens; `port` of the service on 127.0.0.1 if `None`.
-    pub application: Option<ListenAddress>,
+    pub(crate) application: Option<ListenAddress>,
     /// Whether connections begin with a header of the PROXY protocol.
-    pub accept_proxy_protocol: bool,
+    pub(crate) accept_proxy_protocol: bool,
     /// With raw TCP: the header with the client's address that begins each connection to the
     /// application.
-    pub send_proxy_protocol: Option<ProxyProtocol>,
+    pub(crate) send_proxy_protocol: Option<ProxyProtocol>,
 }
 
 /// The shared outbound port.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct OutboundConfig {
     /// Where it listens.
+    #[serde(rename = "outbound")]
     pub listen: ListenAddress,
     /// The domain of the catalog's names: lower case, without leading or trailing dots.
     pub domain: String,
     /// Whether proxy requests of local clients for hosts outside the catalog are passed on.
+    #[serde(rename = "outbound_pass_outside")]
     pub pass_outside: bool,
     /// The policy for services opened here.
+    #[serde(rename = "outbound_policy", serialize_with = "shown::text")]
     pub policy: Policy,
     /// The maximum number of services open at once for this port.
+    #[serde(rename = "outbound_services_max")]
     pub services_max: usize,
     /// How calls are balanced, repeated and limited.
     pub calls: CallConfig,

@@ -1,162 +1,62 @@
-//! The settings in effect, in the form of the settings file, for operators. Without the token.
+//! The settings in effect, in the form of the settings file, for `/config` on the admin port.
+//!
+//! The keys and values come from the `Serialize` of [`Config`] and its parts.
 
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::edge::EdgeConfig;
-use super::route::RouteConfig;
 use super::settings::Config;
-use super::upstream::{Hash, HashBy, Policy, UpstreamConfig};
 
 impl Config {
-    /// Returns the settings in the form of a settings file, for `/config` on the admin port.
-    /// Defaults are filled in, and unset limits are left out.
-    #[must_use]
-    pub fn to_json(&self) -> Value {
-        let login = self.control.login.as_ref();
-        let upstreams = if self.upstreams.is_empty() {
-            Value::Null
-        } else {
-            self.upstreams.iter().map(upstream).collect()
-        };
-
-        // `Config` groups the settings of the shared outbound port, but a file has them at its top
-        // level.
-        let outbound = self.outbound.as_ref();
-        let outbound_policy = outbound.map(|outbound| policy(&outbound.policy));
-        let outbound_services_max = outbound.map(|outbound| outbound.services_max);
-        let domain = outbound.map(|outbound| outbound.domain.as_str());
-        let general_calls = outbound.map(|outbound| &outbound.calls);
-        let general_calls = general_calls.or(self.edge.as_ref().map(|edge| &edge.calls));
-        let pass_outside = outbound.map(|outbound| outbound.pass_outside);
-
-        // A mere caller has only its name and `mesh` in these tables.
-        let mut service_table = self.service.as_ref().map(table);
-        let mut inbound_table = self.inbound.as_ref().map(table);
-        if let Some(caller) = &self.caller {
-            service_table = Some(json!({"name": caller.name}));
-            inbound_table = Some(json!({"mesh": caller.mesh}));
+    /// Returns a settings file with the defaults filled in, and without the token.
+    pub(crate) fn to_json(&self) -> Value {
+        let mut settings = json!(self);
+        if let Some(edge) = &self.edge {
+            unset_refused_keys(&mut settings["edge"], edge);
+            // Otherwise the shared port has shown this table.
+            if self.outbound.is_none() {
+                settings["calls"] = json!(edge.calls);
+            }
         }
 
-        // The token is left out, because the admin port has no authentication.
-        object([
-            ("control", json!(self.control.servers)),
-            ("auth_method", json!(login.map(|(method, _)| method))),
-            ("bearer_token_file", json!(login.map(|(_, file)| file))),
-            ("pod", json!(self.pod.is_some())),
-            ("drain_hooks", json!(self.drain_hooks)),
-            ("datacenter", json!(self.control.datacenter)),
-            ("cache_dir", json!(self.control.cache_dir)),
-            ("service", service_table.into()),
-            ("inbound", inbound_table.into()),
-            ("edge", self.edge.as_ref().map(edge).into()),
-            ("upstreams", upstreams),
-            ("outbound", json!(outbound.map(|outbound| &outbound.listen))),
-            ("outbound_policy", outbound_policy.into()),
-            ("outbound_pass_outside", pass_outside.into()),
-            ("outbound_services_max", outbound_services_max.into()),
-            ("domain", domain.into()),
-            ("calls", general_calls.map(table).into()),
-            ("ejection", table(&self.ejection)),
-            ("access_log", table(&self.access_log)),
-            ("trace_sample", self.trace_sample.into()),
-            ("admin", json!(self.admin)),
-            ("threads", self.threads.into()),
-            ("connections_max", self.connections_max.into()),
-            ("timeouts", table(&self.timeouts)),
-        ])
+        remove_unset(&mut settings);
+        settings
     }
 }
 
-/// Builds an object without the values that are not set.
-fn object<const N: usize>(values: [(&str, Value); N]) -> Value {
-    let set = values.into_iter().filter(|(_, value)| !value.is_null());
-    set.map(|(key, value)| (key.to_owned(), value))
-        .collect::<Map<_, _>>()
-        .into()
-}
-
-/// A struct whose fields are the keys of a table, without the values that are not set.
-fn table(settings: &impl Serialize) -> Value {
-    let mut table = json!(settings);
-    if let Some(values) = table.as_object_mut() {
-        values.retain(|_key, value| !value.is_null());
+/// Unsets the keys that have no effect with routes, and that a settings file must not have then.
+fn unset_refused_keys(shown: &mut Value, edge: &EdgeConfig) {
+    if !edge.follows_entry() {
+        shown["bind"] = Value::Null;
     }
-    table
-}
-
-fn upstream(upstream: &UpstreamConfig) -> Value {
-    let tls = upstream.tls.as_ref();
-    object([
-        ("service", upstream.service.as_str().into()),
-        ("name", upstream.name.as_deref().into()),
-        ("tag", upstream.selection.tag.as_deref().into()),
-        ("filter", upstream.selection.filter.as_deref().into()),
-        ("port", upstream.selection.port.as_deref().into()),
-        ("query", upstream.selection.query.as_deref().into()),
-        ("listen", json!(upstream.listen)),
-        ("protocol", json!(upstream.protocol)),
-        ("policy", policy(&upstream.policy)),
-        ("start_empty", upstream.start_empty.into()),
-        ("tls", tls.map(|_| true).into()),
-        ("tls_ca", json!(tls.map(|tls| &tls.ca_file))),
-        ("tls_name", json!(tls.map(|tls| &tls.server_name))),
-        ("calls", table(&upstream.calls)),
-    ])
-}
-
-fn edge(edge: &EdgeConfig) -> Value {
-    let networks = |list: &[ipnet::IpNet]| list.iter().map(ToString::to_string).collect();
-    let listen_http = edge
-        .listen_http
-        .map_or("off".to_owned(), |it| it.to_string());
-    object([
-        ("listen", json!(edge.listen)),
-        ("listen_http", listen_http.into()),
-        ("cert_dir", json!(edge.cert_dir)),
-        ("routes", edge.routes.iter().map(route).collect()),
-        (
-            "redirects",
-            edge.redirects.iter().map(ToString::to_string).collect(),
-        ),
-        ("bind", json!(edge.follows_entry().then_some(edge.bind))),
-        ("trusted_proxies", networks(&edge.trusted_proxies)),
-        ("proxy_protocol_from", networks(&edge.proxy_protocol_from)),
-        ("client_connections_max", edge.client_connections_max.into()),
-        ("client_requests_max", edge.client_requests_max.into()),
-    ])
-}
-
-fn route(route: &RouteConfig) -> Value {
-    let mut to = upstream(&route.to);
-    if let Some(table) = to.as_object_mut() {
-        table.remove("listen");
+    for route in shown["routes"].as_array_mut().into_iter().flatten() {
+        route["to"]["listen"] = Value::Null;
     }
-    json!({"from": route.from.to_string(), "strip": route.strip, "to": to})
 }
 
-fn policy(policy: &Policy) -> Value {
-    let (hash, by) = match policy {
-        Policy::RoundRobin => return "round-robin".into(),
-        Policy::Weighted => return "weighted".into(),
-        Policy::Random => return "random".into(),
-        Policy::LeastRequest => return "least-request".into(),
-        Policy::PeakEwma => return "peak-ewma".into(),
-        Policy::Prequal => return "prequal".into(),
-        Policy::Hash(Hash::Slots, by) => ("hash", by),
-        Policy::Hash(Hash::Ring, by) => ("ring-hash", by),
-        Policy::Hash(Hash::Maglev, by) => ("maglev", by),
-    };
-    match by {
-        HashBy::Header(name) => format!("{hash}:header={name}"),
-        HashBy::Path => format!("{hash}:path"),
-        HashBy::Source => format!("{hash}:source"),
+/// Removes each key without a value, because TOML has no null.
+fn remove_unset(value: &mut Value) {
+    match value {
+        Value::Object(table) => {
+            table.retain(|_key, value| !value.is_null());
+            for value in table.values_mut() {
+                remove_unset(value);
+            }
+        }
+        Value::Array(list) => {
+            for value in list {
+                remove_unset(value);
+            }
+        }
+        _ => {}
     }
-    .into()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt as _;
+
     use super::*;
     use crate::config::file::{Format, parse};
 
@@ -193,6 +93,8 @@ mod tests {
         for text in [
             edge,
             "edge = { bind = '::1' }",
+            "edge = { acme = 'a@b', acme_ca_file = '/c', compress = true, redirects = ['a=b'] }",
+            "outbound = 1\nauth_method = 'jwt'\nupstreams = ['a,tls']",
             all,
             tcp,
             auto,
@@ -207,5 +109,51 @@ mod tests {
                 .unwrap();
             assert_eq!(format!("{again:?}"), format!("{config:?}"), "{shown}");
         }
+    }
+
+    /// Collects the keys of an object and of all objects in it, whether they are set or not.
+    fn collect_keys<'a>(value: &'a Value, keys: &mut Vec<&'a str>) {
+        for (key, inner) in value.as_object().into_iter().flatten() {
+            keys.push(key);
+            collect_keys(inner, keys);
+        }
+        for inner in value.as_array().into_iter().flatten() {
+            collect_keys(inner, keys);
+        }
+    }
+
+    #[test]
+    fn every_declared_setting_is_shown() {
+        let with_all_tables = "auth_method = 'jwt'
+            outbound = 1
+            upstreams = ['a,tls']
+            service = { name = 'web', port = 'auto' }
+            edge = { routes = ['a=b'], acme = 'a@b' }";
+        let shown = json!(Config::from_toml(with_all_tables).unwrap());
+        let mut keys = Vec::new();
+        collect_keys(&shown, &mut keys);
+
+        let schema = Config::schema();
+        let tables = schema["$defs"].as_object().unwrap().values();
+        let declared = tables.chain([&schema]).map(|table| &table["properties"]);
+        let declared = declared
+            .filter_map(Value::as_object)
+            .flat_map(|it| it.keys());
+        let missing: Vec<_> = declared.filter(|it| !keys.contains(&&***it)).collect();
+        assert_eq!(missing, ["token_file"]);
+    }
+
+    #[test]
+    fn the_token_is_not_shown() {
+        let mut config = Config::default();
+        config.control.token = Some("s3cret".to_owned());
+        assert!(!config.to_json().to_string().contains("s3cret"));
+    }
+
+    #[test]
+    fn a_path_that_is_not_utf_8_is_shown() {
+        let mut config = Config::default();
+        config.control.cache_dir = Some(OsStr::from_bytes(b"/caf\xe9").into());
+        assert_eq!(config.to_json()["cache_dir"], "/caf\u{fffd}");
     }
 }

@@ -11,7 +11,7 @@ use super::route::is_host_name;
 
 /// An edge that may state the address of its visitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TrustedEdge {
+pub(crate) enum TrustedEdge {
     /// A caller in the mesh, by the service in its certificate.
     Service(String),
     /// The callers without a certificate in this network.

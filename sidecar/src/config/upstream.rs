@@ -1,40 +1,42 @@
 //! The settings of one upstream, and their short text form
 //! `payments=127.0.0.1:9101,protocol=http2,policy=ring-hash:header=x-user`.
-//!
-//! A [`Policy`] here only names one of the SDK's policies.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use callboard::http::{Tls, TlsOptions};
-use http::HeaderName;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::address::ListenAddress;
 use super::calls::CallConfig;
+use super::policy::Policy;
 use super::selection::Selection;
+use super::shown;
 use super::value::{InvalidTime, Time};
 
 /// A service with a local port of its own.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct UpstreamConfig {
     /// The service's name in the catalog.
     pub service: String,
     /// The name in logs and metrics, if it is not derived from the service and the tag.
     pub name: Option<String>,
     /// Which instances are called.
-    pub selection: Selection,
+    #[serde(flatten)]
+    pub(crate) selection: Selection,
     /// The local address for the application.
     pub listen: ListenAddress,
     /// The protocol of the instances.
     pub protocol: Protocol,
     /// The balancing policy.
+    #[serde(serialize_with = "shown::text")]
     pub policy: Policy,
     /// Whether the sidecar may be ready before the service has an instance.
     pub start_empty: bool,
     /// TLS to instances that have certificates of their own.
-    pub tls: Option<UpstreamTls>,
+    #[serde(flatten, serialize_with = "show_tls")]
+    pub(crate) tls: Option<UpstreamTls>,
     /// How calls are balanced, repeated and limited.
     pub calls: CallConfig,
 }
@@ -57,8 +59,7 @@ impl UpstreamConfig {
     }
 
     /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE[:PORT]`.
-    #[must_use]
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let port = self
             .selection
             .port
@@ -82,12 +83,14 @@ impl UpstreamConfig {
 }
 
 /// How the certificates of an upstream's instances are verified.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct UpstreamTls {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct UpstreamTls {
     /// The trusted CAs; by default those of the system.
-    pub ca_file: Option<PathBuf>,
+    #[serde(rename = "tls_ca", serialize_with = "shown::optional_path")]
+    pub(crate) ca_file: Option<PathBuf>,
     /// The name in the certificates; by default the address of each instance.
-    pub server_name: Option<String>,
+    #[serde(rename = "tls_name")]
+    pub(crate) server_name: Option<String>,
 }
 
 impl UpstreamTls {
@@ -99,6 +102,19 @@ impl UpstreamTls {
             ..TlsOptions::default()
         })
     }
+}
+
+/// Writes the key `tls` beside the others, which may all be unset.
+fn show_tls<S: Serializer>(tls: &Option<UpstreamTls>, out: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Keys<'a> {
+        tls: bool,
+        #[serde(flatten)]
+        others: &'a UpstreamTls,
+    }
+
+    let keys = tls.as_ref().map(|others| Keys { tls: true, others });
+    keys.serialize(out)
 }
 
 /// The protocol of a service's instances.
@@ -136,110 +152,19 @@ impl FromStr for Protocol {
     }
 }
 
-/// The balancing policy.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Policy {
-    /// Each instance in turn.
-    RoundRobin,
-    /// Each instance in turn, by weight.
-    Weighted,
-    /// A random instance.
-    Random,
-    /// Of two random instances, the one with fewer requests in flight.
-    LeastRequest,
-    /// Of two random instances, the one with the lower expected latency.
-    PeakEwma,
-    /// An instance that recently reported low load; peak EWMA among instances that do not respond
-    /// to probes.
-    #[default]
-    Prequal,
-    /// The same key goes to the same instance.
-    Hash(Hash, HashBy),
-}
-
-/// The consistent hash.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Hash {
-    /// DxHash, over the slots that the registry assigns.
-    Slots,
-    /// A hash ring compatible with nginx.
-    Ring,
-    /// Maglev, compatible with Envoy.
-    Maglev,
-}
-
-/// The source of the key of a consistent hash.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HashBy {
-    /// A request header. Requests without it may go to any instance.
-    Header(HeaderName),
-    /// The path of the request, without its query.
-    Path,
-    /// The address of the client.
-    Source,
-}
-
-impl FromStr for Policy {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Policy, String> {
-        let (name, detail) = match text.split_once(':') {
-            Some((name, detail)) => (name, Some(detail)),
-            None => (text, None),
-        };
-
-        match (name, detail) {
-            ("round-robin", None) => Ok(Policy::RoundRobin),
-            ("weighted", None) => Ok(Policy::Weighted),
-            ("random", None) => Ok(Policy::Random),
-            ("least-request", None) => Ok(Policy::LeastRequest),
-            ("peak-ewma", None) => Ok(Policy::PeakEwma),
-            ("prequal", None) => Ok(Policy::Prequal),
-            ("hash", key) => Ok(Policy::Hash(Hash::Slots, HashBy::parse(key)?)),
-            ("ring-hash", key) => Ok(Policy::Hash(Hash::Ring, HashBy::parse(key)?)),
-            ("maglev", key) => Ok(Policy::Hash(Hash::Maglev, HashBy::parse(key)?)),
-            _ => Err(format!(
-                "unknown policy {text:?}; expected round-robin, weighted, random, least-request, \
-                 peak-ewma, prequal, or hash, ring-hash or maglev, each with \
-                 [:header=NAME|:path|:source]"
-            )),
-        }
-    }
-}
-
 /// A defect in a part of an upstream's text.
 #[derive(Debug, thiserror::Error)]
 enum InvalidSetting {
-    #[error("{0:?} is not a header name")]
-    HeaderName(String, #[source] http::header::InvalidHeaderName),
-    #[error("unknown hash key {0:?}; expected header=NAME, path or source")]
-    HashKey(String),
     #[error("{first:?} and {second:?} are given for one setting; combine conditions in a filter")]
     Repeated { first: String, second: String },
     #[error(transparent)]
     Time(#[from] InvalidTime),
 }
 
-/// The public parsers return their errors as text.
+/// The parsers return their errors as text.
 impl From<InvalidSetting> for String {
     fn from(error: InvalidSetting) -> String {
         error.to_string()
-    }
-}
-
-impl HashBy {
-    /// Parses the text after the name of a hash policy; by default the client's address.
-    fn parse(text: Option<&str>) -> Result<HashBy, InvalidSetting> {
-        match text {
-            Some("path") => Ok(HashBy::Path),
-            Some("source") | None => Ok(HashBy::Source),
-            Some(text) => match text.strip_prefix("header=") {
-                Some(name) => HeaderName::from_str(name)
-                    .map(HashBy::Header)
-                    .map_err(|source| InvalidSetting::HeaderName(name.to_owned(), source)),
-                None => Err(InvalidSetting::HashKey(text.to_owned())),
-            },
-        }
     }
 }
 
@@ -335,7 +260,10 @@ fn split_settings(text: &str) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderName;
+
     use super::*;
+    use crate::config::{Hash, HashBy};
 
     #[test]
     fn the_short_form_has_every_setting() {

@@ -7,9 +7,10 @@ use serde::Deserialize;
 
 use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer};
+use super::policy::Policy;
 use super::selection::Selection;
 use super::table::Setting as _;
-use super::upstream::{Policy, Protocol, UpstreamConfig, UpstreamTls};
+use super::upstream::{Protocol, UpstreamConfig, UpstreamTls};
 use super::value::{Listen, Parsed, TextOrTable};
 use crate::error::Error;
 

@@ -10,10 +10,9 @@ use callboard_proto::duration::{DurationError, GoDuration};
 use schemars::JsonSchema;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::address::ListenAddress;
-use super::shown;
 
 /// Gives a type the JSON schema of the type as which a file has it.
 macro_rules! schema_as {
@@ -189,12 +188,6 @@ impl FromStr for Time {
             return Err(InvalidTime::Negative(text.to_owned()));
         }
         Ok(Time(duration.to_std()))
-    }
-}
-
-impl Serialize for Time {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        shown::time(&self.0, out)
     }
 }
 

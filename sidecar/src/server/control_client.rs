@@ -40,8 +40,8 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
     // settings have none.
     builder = builder.or_env();
 
-    if let Some((method, file)) = &control.login {
-        builder = builder.login(method, file);
+    if let Some(login) = &control.login {
+        builder = builder.login(&login.auth_method, &login.bearer_token_file);
     }
     if let Some(datacenter) = &control.datacenter {
         builder = builder.datacenter(datacenter);

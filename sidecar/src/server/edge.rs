@@ -18,7 +18,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use super::edge_ports::{self, EdgePorts, Prepared};
 use crate::clients::capacity::Capacity;
-use crate::config::{Config, EdgeConfig, ExtendedConfig, ListenAddress};
+use crate::config::{Config, EdgeConfig, ListenAddress};
 use crate::edge::acme::{Acme, Served};
 use crate::edge::certificates::Certificates;
 use crate::edge::status::EdgeStatus;
@@ -88,12 +88,13 @@ pub(super) fn open_certificates(
 
 /// Starts ACME, if the edge uses it.
 async fn start_acme(
-    config: &ExtendedConfig,
+    config: &Config,
     client: Option<&Client>,
     certificates: Option<&Arc<Certificates>>,
 ) -> Result<Option<Acme>, Error> {
     let served = certificates.and_then(|it| it.acme.clone());
-    let (Some(settings), Some(served)) = (config.acme(), served) else {
+    let settings = config.edge.as_ref().and_then(|edge| edge.acme.clone());
+    let (Some(settings), Some(served)) = (settings, served) else {
         return Ok(None);
     };
     let (Some(client), Some(name)) = (client, config.name()) else {
@@ -110,12 +111,12 @@ impl BoundEdge {
     /// Binds the ports of the settings. Call it after all other ports have taken their sockets.
     pub(super) fn bind(
         config: &EdgeConfig,
-        has_acme: bool,
         workers: usize,
         inherited: &mut Inherited,
     ) -> Result<BoundEdge, Error> {
+        let served = config.acme.is_some().then(Arc::default);
         let mut edge = BoundEdge {
-            certificates: open_certificates(config, has_acme.then(Arc::default))?,
+            certificates: open_certificates(config, served)?,
             sockets: Inherited::default(),
             addresses: BTreeMap::new(),
         };
@@ -140,7 +141,7 @@ impl Edge {
     /// waits for its service.
     pub(super) async fn start(
         bound: Option<BoundEdge>,
-        config: &ExtendedConfig,
+        config: &Config,
         directory: &Arc<Directory>,
         workers: &[UnboundedSender<OpenListener>],
         capacity: &Arc<Capacity>,
@@ -156,7 +157,6 @@ impl Edge {
         };
         let acme = start_acme(config, client.as_ref(), bound.certificates.as_ref()).await?;
 
-        let compresses = config.written.edge.as_ref().is_some_and(|it| it.compress);
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut edge = Edge {
@@ -164,7 +164,7 @@ impl Edge {
                 Arc::clone(directory),
                 workers.to_vec(),
                 bound.sockets,
-                compresses,
+                settings.compress,
             ),
             capacity: Arc::clone(capacity),
             certificates: bound.certificates,

@@ -8,11 +8,9 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Config, ExtendedConfig};
+use crate::config::Config;
 
 /// The external events that control a running sidecar.
-///
-/// This struct keeps its fields. New events are in [`ExtendedLifecycle`].
 pub struct Lifecycle {
     /// Resolves when the sidecar has to stop.
     pub shutdown: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -43,24 +41,5 @@ impl Lifecycle {
             in_service: CancellationToken::new(),
             application_exit: Arc::default(),
         }
-    }
-}
-
-/// All events of a running sidecar: a [`Lifecycle`], and those that later versions add beside it.
-///
-/// Make one from a [`Lifecycle`], and then assign to its fields.
-#[non_exhaustive]
-pub struct ExtendedLifecycle {
-    /// The events that version 0.7 has. Its reloads leave the added settings as they are.
-    pub base: Lifecycle,
-    /// New settings while it runs, with the added ones.
-    pub reloads: mpsc::Receiver<ExtendedConfig>,
-}
-
-/// The added events never occur.
-impl From<Lifecycle> for ExtendedLifecycle {
-    fn from(base: Lifecycle) -> ExtendedLifecycle {
-        let (_, reloads) = mpsc::channel(1);
-        ExtendedLifecycle { base, reloads }
     }
 }

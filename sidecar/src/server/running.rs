@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
 use serde_json::Value;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,7 @@ use super::lifecycle::Lifecycle;
 use super::stop::Stop;
 use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
-use crate::config::{Config, ExtendedConfig, Timeouts, check};
+use crate::config::{Config, check};
 use crate::error::Error;
 use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
@@ -56,7 +56,7 @@ pub(super) struct Running {
     pub(super) phase: watch::Sender<ShutdownPhase>,
     pub(super) log: Arc<AccessLog>,
     pub(super) directory: Arc<Directory>,
-    pub(super) config: ExtendedConfig,
+    pub(super) config: Config,
 }
 
 impl Running {
@@ -66,11 +66,7 @@ impl Running {
     ///
     /// # Errors
     /// When it has to stop because a worker is lost or the registration is refused.
-    pub(super) async fn supervise(
-        &mut self,
-        lifecycle: &mut Lifecycle,
-        reloads: &mut mpsc::Receiver<ExtendedConfig>,
-    ) -> Result<(), Error> {
+    pub(super) async fn supervise(&mut self, lifecycle: &mut Lifecycle) -> Result<(), Error> {
         loop {
             tokio::select! {
                 () = &mut lifecycle.shutdown => return Ok(()),
@@ -90,12 +86,7 @@ impl Running {
 
                 never = Edge::follow(&mut self.edge, &self.config) => match never {},
 
-                Some(new) = reloads.recv() => self.reload(new),
-                Some(base) = lifecycle.reloads.recv() => {
-                    let mut new = self.config.clone();
-                    new.base = base;
-                    self.reload(new);
-                }
+                Some(new) = lifecycle.reloads.recv() => self.reload(new),
 
                 // This process keeps serving while its successor starts, and continues if that
                 // fails.
@@ -143,33 +134,17 @@ impl Running {
         }
     }
 
-    /// Applies reloaded settings to the running sidecar. Only the upstreams, the edge and most
-    /// timeouts can change; other changes are logged as needing a restart. The change is atomic: after
-    /// an error, all old settings stay in effect.
-    fn reload(&mut self, mut new: ExtendedConfig) {
+    /// Applies reloaded settings to the running sidecar, and logs those that need a restart. The
+    /// change is atomic: after an error, all old settings stay in effect.
+    fn reload(&mut self, mut new: Config) {
         // A reload also reopens the access log, for log rotation.
         self.log.reopen();
 
         if let Some(name) = self.config.name().filter(|_| new.is_named_by_login()) {
             new.rename(name);
         }
-        let needs_restart = self.config.unappliable(&new);
-
-        // These three timeouts are read only at startup, so keep their old values.
-        let timeouts = Timeouts {
-            request_header: self.config.timeouts.request_header,
-            idle: self.config.timeouts.idle,
-            discover: self.config.timeouts.discover,
-            ..new.timeouts
-        };
-        let mut merged = self.config.clone();
-        // The ports depend on whether there is ACME, which only a restart changes.
-        let keeps_acme = self.config.acme().is_some() == new.acme().is_some();
-        if self.config.can_reload_edge(&new) && keeps_acme {
-            merged.edge = new.base.edge;
-        }
-        merged.upstreams = new.base.upstreams;
-        merged.timeouts = timeouts;
+        let needs_restart = self.config.needs_restart(&new);
+        let merged = self.config.reloaded(new);
 
         if let Err(error) = self.apply(&merged) {
             let cause = std::error::Error::source(&error).map(tracing::field::display);

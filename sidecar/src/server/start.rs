@@ -3,14 +3,13 @@
 //! The result is a `Running`, which takes over from there. Called by `main` and by tests.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use callboard::mesh::Mesh;
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,13 +19,13 @@ use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
 use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
 use super::life_report::LifeReport;
-use super::lifecycle::{ExtendedLifecycle, Lifecycle};
+use super::lifecycle::Lifecycle;
 use super::running::Running;
 use super::upstream_ports::Ports;
 use super::{mesh_identity, pod_name, unknown_upstreams};
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
-use crate::config::{CallConfig, Config, ExtendedConfig, Policy, Protocol};
+use crate::config::{CallConfig, Config, Policy, Protocol};
 use crate::error::Error;
 use crate::listeners::threads::WorkerPool;
 use crate::ports::application_port::ApplicationPort;
@@ -46,7 +45,7 @@ const CLOSE_UNUSED_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A sidecar that has bound its ports. It starts with [`Server::run`].
 pub struct Server {
-    config: ExtendedConfig,
+    config: Config,
     source: Source,
     addresses: Addresses,
     admin: Vec<BoundSocket>,
@@ -79,22 +78,6 @@ impl Server {
         Ok(())
     }
 
-    /// Binds the ports. The settings name the control nodes.
-    ///
-    /// # Errors
-    /// [`Error::Listen`] when an address cannot be bound; no port is held then.
-    pub async fn bind(config: Config) -> Result<Server, Error> {
-        Server::bind_inheriting(config, None, Inherited::default()).await
-    }
-
-    /// Binds the ports, and will read the catalog from `source`.
-    ///
-    /// # Errors
-    /// The same as for [`Server::bind`].
-    pub async fn bind_with(config: Config, source: Source) -> Result<Server, Error> {
-        Server::bind_inheriting(config, source, Inherited::default()).await
-    }
-
     /// Binds the ports of a sidecar, without serving them yet. A port reuses its sockets from
     /// `inherited` if there are any: those of systemd, or of the old process in a hot restart.
     ///
@@ -102,27 +85,13 @@ impl Server {
     /// `config`.
     ///
     /// # Errors
-    /// The same as for [`Server::bind`].
-    pub async fn bind_inheriting(
+    /// [`Error::Listen`] when an address cannot be bound; no port is held then.
+    pub async fn bind(
         config: Config,
-        source: impl Into<Option<Source>>,
-        inherited: Inherited,
-    ) -> Result<Server, Error> {
-        Server::bind_extended(config.into(), source, inherited).await
-    }
-
-    /// Binds the ports as [`Server::bind_inheriting`], with all settings.
-    ///
-    /// # Errors
-    /// The same as for [`Server::bind`].
-    pub async fn bind_extended(
-        config: ExtendedConfig,
-        source: impl Into<Option<Source>>,
+        source: Option<Source>,
         mut inherited: Inherited,
     ) -> Result<Server, Error> {
-        let source = source
-            .into()
-            .unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
+        let source = source.unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
 
         // `bind` returns the actual address, and the listening sockets for the worker threads.
         let mut outbound = Vec::new();
@@ -153,9 +122,8 @@ impl Server {
         // The admin port is served by the main thread alone, so it needs one socket.
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
 
-        let has_acme = config.acme().is_some();
         let edge = config.edge.as_ref();
-        let edge = edge.map(|edge| BoundEdge::bind(edge, has_acme, config.threads, &mut inherited));
+        let edge = edge.map(|edge| BoundEdge::bind(edge, config.threads, &mut inherited));
         let edge = edge.transpose()?;
 
         // Keep the link to the old process, and close inherited sockets that no port has taken.
@@ -218,51 +186,20 @@ impl Server {
         }
     }
 
-    /// Serves until `shutdown` resolves, then drains. The calling runtime carries watches,
+    /// Serves until the shutdown of `lifecycle`, then drains. The calling runtime carries watches,
     /// registration and admin port; requests have threads of their own.
     ///
     /// # Errors
     /// When it cannot start, when a worker is lost, or when the registration is refused. Everything
-    /// it started has ended when this returns.
-    pub async fn run(
-        self,
-        shutdown: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<(), Error> {
-        self.run_with(Lifecycle::until(shutdown)).await
-    }
-
-    /// Serves as [`Server::run`], and takes new settings meanwhile.
-    ///
-    /// # Errors
-    /// As [`Server::run`]. Settings that cannot be applied are logged, and the earlier ones stay.
-    pub async fn run_with(self, lifecycle: Lifecycle) -> Result<(), Error> {
-        self.run_extended(lifecycle.into()).await
-    }
-
-    /// Serves as [`Server::run_with`], with all events.
-    ///
-    /// # Errors
-    /// As [`Server::run_with`].
-    pub async fn run_extended(self, lifecycle: ExtendedLifecycle) -> Result<(), Error> {
-        self.serve_boxed(lifecycle).await
-    }
-
-    /// Boxes the future, because an `async fn` is compiled in the crate that polls it. That crate
-    /// would get a second copy of much of the server.
+    /// it started has ended when this returns. A reload that fails is only logged.
+    // The future is boxed, because an `async fn` is compiled in the crate that polls it. That crate
+    // would get a second copy of much of the server.
     #[inline(never)]
-    fn serve_boxed(
-        self,
-        lifecycle: ExtendedLifecycle,
-    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+    pub fn run(self, lifecycle: Lifecycle) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(self.serve(lifecycle))
     }
 
-    async fn serve(mut self, events: ExtendedLifecycle) -> Result<(), Error> {
-        let ExtendedLifecycle {
-            base: mut lifecycle,
-            mut reloads,
-        } = events;
-
+    async fn serve(mut self, mut lifecycle: Lifecycle) -> Result<(), Error> {
         // Held until the end, because an application may close its port and open it again.
         let _reserved = self.application_port.take();
 
@@ -287,7 +224,7 @@ impl Server {
         };
 
         // A failure is followed by an orderly stop too, so that no request is lost.
-        let outcome = running.supervise(&mut lifecycle, &mut reloads).await;
+        let outcome = running.supervise(&mut lifecycle).await;
         running.stop(lifecycle, &life).await;
         outcome
     }

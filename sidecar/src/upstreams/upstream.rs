@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use callboard::Error as SdkError;
-use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
+use callboard::balance::{BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
     BreakerSettings, CallTotals, Declarations, Declared, DeclaredProtocol, HedgeSettings,
     HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
@@ -26,7 +26,7 @@ use parking_lot::RwLock;
 
 use super::targets::Targets;
 use crate::clients::request_body::RequestBody;
-use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
+use crate::config::{CallConfig, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
 use crate::telemetry::metrics::{self, Counters, UpstreamView};
 use crate::telemetry::record::INBOUND_PREFIX;
 
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// Converts the settings to those of the SDK's balancer. `only` selects the instances.
     pub(crate) fn balancing(&self, only: Option<EndpointFilter>) -> BalancerSettings {
-        let mut policy = sdk_policy(&self.policy);
+        let mut policy = self.policy.algorithm();
         if let Some(percent) = self.calls.load_max {
             policy = policy.bounded(percent);
         }
@@ -413,21 +413,6 @@ fn source_hash(client: IpAddr) -> u64 {
     match client {
         IpAddr::V4(address) => hash::key(&address.octets()),
         IpAddr::V6(address) => hash::key(&address.octets()),
-    }
-}
-
-/// Converts the setting to the SDK's policy.
-pub(crate) fn sdk_policy(policy: &Policy) -> balance::Policy {
-    match policy {
-        Policy::RoundRobin => balance::Policy::RoundRobin,
-        Policy::Weighted => balance::Policy::SmoothWeighted,
-        Policy::Random => balance::Policy::Random,
-        Policy::LeastRequest => balance::Policy::LEAST_REQUEST,
-        Policy::PeakEwma => balance::Policy::PeakEwma,
-        Policy::Prequal => balance::Policy::PREQUAL,
-        Policy::Hash(Hash::Slots, _) => balance::Policy::DX_HASH,
-        Policy::Hash(Hash::Ring, _) => balance::Policy::RING_HASH,
-        Policy::Hash(Hash::Maglev, _) => balance::Policy::Maglev,
     }
 }
 

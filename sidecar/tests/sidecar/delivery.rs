@@ -10,7 +10,9 @@ use crate::common::{
 use bytes::Bytes;
 use callboard::call::{UNDELIVERED, Undelivered};
 use callboard::catalog::Catalog;
-use callboard_sidecar::{Config, Lifecycle, Policy, Protocol, Server, Source, UpstreamConfig};
+use callboard_sidecar::{
+    Config, Inherited, Lifecycle, Policy, Protocol, Server, Source, UpstreamConfig,
+};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use tokio::io::AsyncWriteExt;
@@ -307,7 +309,8 @@ async fn an_application_that_closes_idle_connections_costs_no_call() {
 async fn nothing_is_delivered_to_an_application_that_was_told_to_end() {
     let application = Instance::http1(echo).await;
     let source = Source::Fixed(Catalog::default());
-    let server = Server::bind_with(inbound_config(application.address, ""), source)
+    let config = inbound_config(application.address, "");
+    let server = Server::bind(config, Some(source), Inherited::default())
         .await
         .unwrap();
     let closing = server.addresses().inbound.as_ref().unwrap().tcp().unwrap();
@@ -318,7 +321,7 @@ async fn nothing_is_delivered_to_an_application_that_was_told_to_end() {
         end_of_application.await.unwrap();
     });
     let lifecycle = Lifecycle::until(async { shutdown.await.unwrap() });
-    let running = tokio::spawn(server.run_with(Lifecycle {
+    let running = tokio::spawn(server.run(Lifecycle {
         before_close: Some(before_close),
         ..lifecycle
     }));

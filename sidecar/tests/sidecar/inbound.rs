@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use crate::common::{Instance, Raw, ask, get, reply, status};
-use callboard_sidecar::{Config, Server};
+use callboard_sidecar::{Config, Inherited, Lifecycle, Server};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -56,12 +56,14 @@ async fn control(values: Vec<(String, Value)>) -> (Instance, Arc<Mutex<Vec<Value
 async fn with_server(config: &str, test: impl AsyncFnOnce(&callboard_sidecar::Addresses)) {
     let mut config = Config::from_toml(config).unwrap();
     config.timeouts.settle = std::time::Duration::ZERO;
-    let server = Server::bind(config).await.unwrap();
+    let server = Server::bind(config, None, Inherited::default())
+        .await
+        .unwrap();
     let addresses = server.addresses().clone();
     let (shutdown, told) = oneshot::channel::<()>();
-    let running = tokio::spawn(server.run(async move {
+    let running = tokio::spawn(server.run(Lifecycle::until(async move {
         let _ = told.await;
-    }));
+    })));
     test(&addresses).await;
     shutdown.send(()).unwrap();
     running.await.unwrap().unwrap();

@@ -21,7 +21,7 @@ mod outcomes;
 mod process;
 mod raw;
 mod registration;
-mod released;
+mod reload;
 mod request_forms;
 mod seen;
 mod stop;

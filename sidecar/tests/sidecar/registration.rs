@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{Instance, get, reply};
-use callboard_sidecar::{Config, Error, Server, ServiceConfig};
+use callboard_sidecar::{Config, Error, Inherited, Lifecycle, Server, ServiceConfig};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use tokio::sync::{mpsc, oneshot};
@@ -58,14 +58,18 @@ fn config(control: &Instance, port: u16) -> Config {
 async fn the_application_is_registered_and_becomes_critical_before_it_is_deregistered() {
     let (node, mut heard) = control(None).await;
     let app = Instance::named("app").await;
-    let server = Server::bind(config(&node, app.address.port()))
-        .await
-        .unwrap();
+    let server = Server::bind(
+        config(&node, app.address.port()),
+        None,
+        Inherited::default(),
+    )
+    .await
+    .unwrap();
     let admin = server.addresses().admin;
     let (shutdown, told) = oneshot::channel::<()>();
-    let running = tokio::spawn(server.run(async move {
+    let running = tokio::spawn(server.run(Lifecycle::until(async move {
         let _ = told.await;
-    }));
+    })));
 
     let (line, body) = loop {
         // The presence is opened at the same time.
@@ -116,13 +120,18 @@ async fn the_application_is_registered_and_becomes_critical_before_it_is_deregis
 #[tokio::test]
 async fn a_refused_registration_ends_the_sidecar_with_the_reason() {
     let (node, _heard) = control(Some(StatusCode::FORBIDDEN)).await;
-    let server = Server::bind(config(&node, 8080)).await.unwrap();
-    let error = server.run(std::future::pending()).await.unwrap_err();
+    let server = Server::bind(config(&node, 8080), None, Inherited::default())
+        .await
+        .unwrap();
+    let error = server
+        .run(Lifecycle::until(std::future::pending()))
+        .await
+        .unwrap_err();
     assert!(
         matches!(&error, Error::Register { service, .. } if service == "web"),
         "{error:?}"
     );
-    assert_eq!((error.exit_code(), error.is_retryable()), (1, false));
+    assert_eq!(error.exit_code(), 1);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use callboard_sidecar::{Error, ExtendedConfig, Flags, Inherited, Server};
+use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -19,8 +19,8 @@ use crate::{panics, placeholders};
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
-    let mut config = ExtendedConfig::load(flags)?;
-    if config.service.is_some() || config.edge.is_some() {
+    let mut config = Config::load(flags)?;
+    if config.service.is_some() || config.is_edge() {
         return Err(usage(
             "`exec` is for a program without a port",
             "start a server with `run`",
@@ -34,7 +34,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     panics::watch();
     let signals = Signals::listen().context("listening for signals")?;
     callboard::check::open_files::raise();
-    let server = Server::bind_extended(config, None, Inherited::default()).await?;
+    let server = Server::bind(config, None, Inherited::default()).await?;
     let port = upstream_port(command, &server)?;
     let filled = placeholders::fill_in(command, port, server.environment())?;
     server.warn_of_unknown_upstreams().await;
@@ -45,7 +45,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
         let _stops_the_server = ended.drop_guard_ref();
         signals.forward_until_exit(child, pid).await
     });
-    let mut serving = pin!(server.run(ended.clone().cancelled_owned()));
+    let mut serving = pin!(server.run(Lifecycle::until(ended.clone().cancelled_owned())));
 
     let (served, status) = tokio::select! {
         status = &mut waiting => (serving.await, status),

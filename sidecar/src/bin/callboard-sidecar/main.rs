@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use anyhow::Context;
-use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, ExtendedConfig, Flags, Server};
+use callboard_sidecar::{Config, DockerFlags, EdgeFlags, Error, Flags, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use log::Log;
 use process::{print, single_thread_runtime};
@@ -227,7 +227,7 @@ fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
             return start(flags.with_edge(*edge), &[], &RunFlags::default());
         }
         Command::Check { flags, command, .. } => {
-            let config = ExtendedConfig::load(*flags)?;
+            let config = Config::load(*flags)?;
             let names = Server::variable_names(&config).into_iter();
             let without_values = names.map(|name| (name, String::new())).collect();
             placeholders::fill_in(&command, None, without_values)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use callboard::http::FileVersion;
-use callboard_sidecar::{Error, ExtendedConfig, Flags};
+use callboard_sidecar::{Config, Error, Flags};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const UNCHANGED_FOR: Duration = Duration::from_millis(200);
 
 /// Starts to follow the settings; the receiver gets each new version.
-pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<ExtendedConfig>> {
+pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
     let hangup = signal(SignalKind::hangup()).context("listening for SIGHUP")?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(send_reloads(flags, hangup, sender));
@@ -29,7 +29,7 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<ExtendedConf
 /// Loads the settings again after each SIGHUP and each change of the settings file, and sends them
 /// to the running server. Invalid settings are logged and skipped. Returns when the server has
 /// dropped its receiver.
-async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<ExtendedConfig>) {
+async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Config>) {
     let mut loaded_version = file_version(&flags);
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -48,7 +48,7 @@ async fn send_reloads(flags: Flags, mut hangup: Signal, sender: mpsc::Sender<Ext
         // reload.
         loaded_version = file_version(&flags);
         notify_reloading();
-        match ExtendedConfig::load(flags.clone()) {
+        match Config::load(flags.clone()) {
             Ok(config) => {
                 if sender.send(config).await.is_err() {
                     return;

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use callboard_sidecar::{
-    Config, Error, ExtendedConfig, ExtendedLifecycle, Flags, Inherited, Lifecycle, Server,
-};
+use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
 use rustix::process::Signal;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,7 +33,7 @@ pub(crate) fn start(
     log: &Log,
     commit: &str,
 ) -> anyhow::Result<ExitCode> {
-    let config = ExtendedConfig::load(flags.clone())?;
+    let config = Config::load(flags.clone())?;
     if config.chooses_port() && command.is_empty() {
         return Err(Error::Usage {
             message: "the port auto needs `run`, which passes it to the application".to_owned(),
@@ -63,7 +61,7 @@ pub(crate) fn start(
 
 /// Returns whether the application seems to be a program that a user runs by hand.
 fn seems_a_client(config: &Config) -> bool {
-    config.service.is_none() && (config.caller.is_none() || std::io::stdin().is_terminal())
+    config.service.is_none() && (!config.only_calls() || std::io::stdin().is_terminal())
 }
 
 /// Runs the sidecar until it has drained after SIGTERM, SIGINT or the exit of the application.
@@ -72,7 +70,7 @@ fn seems_a_client(config: &Config) -> bool {
 /// `command` starts the application as a child process, and is empty if the sidecar runs alone.
 /// `flags` are kept to reload the settings.
 async fn serve(
-    config: ExtendedConfig,
+    config: Config,
     flags: Flags,
     command: &[String],
     run: &RunFlags,
@@ -101,7 +99,7 @@ async fn serve(
     // Bind the ports before the application starts, so that it can call them at once. Sockets can
     // be inherited from systemd, or from the old process in a hot restart.
     let inherited = Inherited::from_environment().map_err(Error::Replace)?;
-    let server = Server::bind_extended(config, None, inherited).await?;
+    let server = Server::bind(config, None, inherited).await?;
     if let Err(error) = print_addresses(&server) {
         // Standard output often leads to the log.
         tracing::warn!(
@@ -130,17 +128,17 @@ async fn serve(
         systemd::notify(&[NotifyState::Ready]);
     }
 
-    let mut lifecycle = ExtendedLifecycle::from(Lifecycle {
+    let mut lifecycle = Lifecycle {
+        reloads,
         replacements,
         in_service,
         ..Lifecycle::until(draining.clone().cancelled_owned())
-    });
-    lifecycle.reloads = reloads;
-    let application_exit = Arc::clone(&lifecycle.base.application_exit);
+    };
+    let application_exit = Arc::clone(&lifecycle.application_exit);
     // The drain stops the application after its inbound requests, and before the outbound ports
     // close.
     if let Some(application) = application.clone() {
-        lifecycle.base.before_close = Some(Box::pin(async move { application.terminate().await }));
+        lifecycle.before_close = Some(Box::pin(async move { application.terminate().await }));
     }
 
     let stop_and_second_interrupt = async {
@@ -160,7 +158,7 @@ async fn serve(
         interrupt.recv().await;
     };
     tokio::select! {
-        stopped = server.run_extended(lifecycle) => stopped?,
+        stopped = server.run(lifecycle) => stopped?,
         () = stop_and_second_interrupt => {
             anyhow::bail!("stopped by a second SIGINT; requests in flight were aborted");
         }

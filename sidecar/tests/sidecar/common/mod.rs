@@ -13,7 +13,7 @@ use bytes::Bytes;
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
 use callboard_sidecar::{
-    Addresses, Config, Error, ExtendedConfig, Inherited, Server, Source, UpstreamConfig,
+    Addresses, Config, Error, Inherited, Lifecycle, Server, Source, UpstreamConfig,
 };
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
@@ -171,10 +171,8 @@ pub(crate) fn upstream(service: &str) -> UpstreamConfig {
 
 /// Settings without waiting time during shutdown.
 pub(crate) fn config(upstreams: Vec<UpstreamConfig>) -> Config {
-    let mut config = Config {
-        upstreams,
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.upstreams = upstreams;
     config.timeouts.settle = std::time::Duration::ZERO;
     config
 }
@@ -187,14 +185,14 @@ pub(crate) struct Sidecar {
 }
 
 impl Sidecar {
-    pub(crate) async fn start(config: impl Into<ExtendedConfig>, source: Source) -> Sidecar {
-        let server = Server::bind_extended(config.into(), source, Inherited::default());
+    pub(crate) async fn start(config: Config, source: Source) -> Sidecar {
+        let server = Server::bind(config, Some(source), Inherited::default());
         let server = server.await.unwrap();
         let addresses = server.addresses().clone();
         let (shutdown, told) = oneshot::channel::<()>();
-        let task = tokio::spawn(server.run(async move {
+        let task = tokio::spawn(server.run(Lifecycle::until(async move {
             let _ = told.await;
-        }));
+        })));
         Sidecar {
             addresses,
             shutdown: Some(shutdown),

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
-use callboard_sidecar::{ExtendedConfig, Source};
+use callboard_sidecar::{Config, Source};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::common::{Raw, Sidecar, ask, status};
@@ -21,7 +21,7 @@ use crate::common::{Raw, Sidecar, ask, status};
 /// Starts an edge on a free port. `settings` continue its table `edge`.
 pub(crate) async fn start(settings: &str, services: Vec<(&str, Vec<Endpoint>)>) -> Sidecar {
     let text = format!("timeouts.settle = '0s'\n[edge]\nlisten = 0\n{settings}");
-    let config = ExtendedConfig::from_toml(&text).unwrap();
+    let config = Config::from_toml(&text).unwrap();
     Sidecar::start(config, Source::Fixed(Catalog::fixed(services))).await
 }
 
