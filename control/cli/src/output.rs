@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::error::{Failure, Kind};
+use crate::terminal::{Cell, Terminal};
 
 /// Writes data.
 ///
@@ -109,36 +110,13 @@ pub(crate) fn printable_cell(text: &str) -> String {
     printable::one_line(text).into_owned()
 }
 
-/// Formats rows in columns, separated by two spaces.
+/// Formats rows in columns, separated by two spaces. Nothing is cut, because scripts read them.
 pub(crate) fn table<R: AsRef<[String]>>(rows: &[R]) -> String {
-    let printable = |row: &R| {
-        row.as_ref()
-            .iter()
-            .map(|cell| printable::one_line(cell).into_owned())
-            .collect()
-    };
-    let rows: Vec<Vec<String>> = rows.iter().map(printable).collect();
-    let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
-    let width = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| cell.chars().count())
-            .max()
-            .unwrap_or_default()
-    };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
-
-    let mut text = String::new();
-    for row in &rows {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(cell);
-            line.extend(std::iter::repeat_n(' ', width - cell.chars().count() + 2));
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+    let rows: Vec<Vec<Cell>> = rows
+        .iter()
+        .map(|row| row.as_ref().iter().map(Cell::from).collect())
+        .collect();
+    Terminal::PLAIN.table(0, &rows)
 }
 
 /// The cells of a row.

@@ -1,11 +1,14 @@
 //! The terminal that a report is written to: its width, and whether it shows colour.
 //!
 //! Only a terminal gets colour, and lines that are cut to its width; a pipe gets whole lines of
-//! plain text.
+//! plain text. Widths are columns of the screen, of which a character takes none, one or two.
 
 use std::io::{self, IsTerminal as _};
 
-use crate::output::printable_cell;
+use callboard_common::text::printable::one_line;
+use textwrap::{Options, WordSplitter};
+use unicode_truncate::UnicodeTruncateStr as _;
+use unicode_width::UnicodeWidthStr as _;
 
 /// The narrowest column that is worth reading; no column is cut below it.
 const COLUMN_MIN: usize = 8;
@@ -53,20 +56,23 @@ impl<T: Into<String>> From<T> for Cell {
 /// The capabilities of standard output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terminal {
-    /// The width in characters; `None` if unlimited.
+    /// The width in columns; `None` if unlimited.
     width: Option<usize>,
     colour: bool,
 }
 
 impl Terminal {
+    /// Whole lines without colour.
+    pub(crate) const PLAIN: Self = Self {
+        width: None,
+        colour: false,
+    };
+
     /// Inspects standard output. `NO_COLOR` (no-color.org) and `TERM=dumb` turn colour off.
     pub(crate) fn of_stdout() -> Self {
         let out = io::stdout();
         if !out.is_terminal() {
-            return Self {
-                width: None,
-                colour: false,
-            };
+            return Self::PLAIN;
         }
         let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_dumb = std::env::var_os("TERM").is_none_or(|name| name == "dumb");
@@ -113,7 +119,11 @@ impl Terminal {
     pub(crate) fn table(&self, indent: usize, rows: &[Vec<Cell>]) -> String {
         let texts: Vec<Vec<String>> = rows
             .iter()
-            .map(|row| row.iter().map(|cell| printable_cell(&cell.text)).collect())
+            .map(|row| {
+                row.iter()
+                    .map(|cell| one_line(&cell.text).into_owned())
+                    .collect()
+            })
             .collect();
         let widths = self.column_widths(indent, &texts);
 
@@ -131,7 +141,7 @@ impl Terminal {
         let mut widths = vec![0; columns];
         for row in texts {
             for (width, text) in widths.iter_mut().zip(row) {
-                *width = text.chars().count().max(*width);
+                *width = text.width().max(*width);
             }
         }
 
@@ -176,7 +186,8 @@ impl Terminal {
                 line.push_str(&self.paint(cell.tone, text));
                 gap = 0;
             }
-            gap += width + 2 - lines.last().map_or(0, |text| text.chars().count());
+            let used = lines.last().map_or(0, |text| text.width());
+            gap += width.saturating_sub(used) + 2;
             start += width + 2;
         }
         line
@@ -187,40 +198,29 @@ impl Terminal {
         let room = self.width.map_or(usize::MAX, |width| {
             width.saturating_sub(indent).max(COLUMN_MIN)
         });
-        broken(&printable_cell(text), room).join(&format!("\n{}", " ".repeat(indent)))
+        broken(&one_line(text), room).join(&format!("\n{}", " ".repeat(indent)))
     }
 }
 
 /// Breaks a text between words, and within words that are too long.
 fn broken(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split(' ') {
-        let mut word: Vec<char> = word.chars().collect();
-        loop {
-            let line = lines.last_mut().expect("there is always a line");
-            let used = line.chars().count();
-            let gap = usize::from(used > 0);
-            if used + gap + word.len() <= width {
-                line.extend([' '].iter().take(gap).chain(&word));
-                break;
-            }
-            if used == 0 {
-                line.extend(word.drain(..width.max(1)));
-            }
-            lines.push(String::new());
-        }
+    // `textwrap` adds up single characters, and so overrates an emoji that is made of several.
+    if text.width() <= width {
+        return vec![text.to_owned()];
     }
-    lines
+
+    // A name such as `web-1` stays in one piece.
+    let options = Options::new(width).word_splitter(WordSplitter::NoHyphenation);
+    let lines = textwrap::wrap(text, options);
+    lines.into_iter().map(String::from).collect()
 }
 
 fn cut(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
+    if text.width() <= width {
         return text.to_owned();
     }
-    text.chars()
-        .take(width.saturating_sub(1))
-        .chain(['…'])
-        .collect()
+    let (kept, _columns) = text.unicode_truncate(width.saturating_sub(1));
+    format!("{kept}…")
 }
 
 #[cfg(test)]
@@ -229,10 +229,7 @@ mod tests {
 
     #[test]
     fn a_pipe_gets_whole_lines_without_colour() {
-        let pipe = Terminal {
-            width: None,
-            colour: false,
-        };
+        let pipe = Terminal::PLAIN;
         let rows = [
             vec!["NAME".into(), "STATUS".into()],
             vec!["a".repeat(90).into(), Cell::new(Tone::Bad, "failed")],
@@ -275,11 +272,30 @@ mod tests {
     }
 
     #[test]
-    fn cells_of_users_cannot_control_the_terminal() {
-        let pipe = Terminal {
-            width: None,
+    fn wide_and_combining_characters_keep_the_columns() {
+        let rows = [
+            vec!["東京都庁".into(), "a".into()],
+            vec!["cafe\u{301}".into(), "b".into()],
+        ];
+        assert_eq!(
+            Terminal::PLAIN.table(0, &rows),
+            "東京都庁  a\ncafe\u{301}      b\n"
+        );
+
+        let narrow = Terminal {
+            width: Some(18),
             colour: false,
         };
+        let rows = [vec!["東京都庁第一".into(), "新宿区西新宿".into()]];
+        assert_eq!(
+            narrow.table(0, &rows),
+            "東京都…   新宿区西\n          新宿\n"
+        );
+    }
+
+    #[test]
+    fn cells_of_users_cannot_control_the_terminal() {
+        let pipe = Terminal::PLAIN;
         assert_eq!(
             pipe.table(0, &[vec!["a\u{1b}[2J".into(), "".into()]]),
             "a\\u001b[2J\n"

@@ -8,10 +8,11 @@ use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
 use callboard_proto::text::clip;
+use data_encoding::HEXLOWER;
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use ring::digest::{Context, Digest, SHA256, digest};
+use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{CheckpointError, RESTORE_MAX, Registry};
@@ -159,8 +160,8 @@ fn write_with(
 
     let sums = format!(
         "{}  {META}\n{}  {STATE}\n",
-        hex(digest(&SHA256, &meta)),
-        hex(state)
+        HEXLOWER.encode(digest(&SHA256, &meta).as_ref()),
+        HEXLOWER.encode(state.as_ref())
     );
     tar.append(&header(SUMS, sums.len() as u64)?, sums.as_bytes())?;
     Ok(tar.into_inner()?.finish()?.flush()?)
@@ -238,7 +239,7 @@ pub fn read<E: From<SnapshotError>>(
             .lines()
             .filter_map(|line| line.split_once("  "))
             .find(|(_, of)| *of == name);
-        if listed.is_none_or(|(listed, _)| listed != hex(sum)) {
+        if listed.is_none_or(|(listed, _)| listed != HEXLOWER.encode(sum.as_ref())) {
             return Err(SnapshotError::Sum(name).into());
         }
     }
@@ -277,13 +278,6 @@ fn header(name: &str, size: u64) -> io::Result<tar::Header> {
     header.set_mtime(0);
     header.set_cksum();
     Ok(header)
-}
-
-fn hex(sum: Digest) -> String {
-    sum.as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
 }
 
 /// The length and the first byte of a written state.

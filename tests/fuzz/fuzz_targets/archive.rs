@@ -90,13 +90,7 @@ fn bytes(registry: &Registry) -> Vec<u8> {
 
 /// Creates an archive with correct checksums.
 fn pack(meta: &[u8], state: &[u8]) -> Vec<u8> {
-    let sum = |bytes| {
-        digest(&SHA256, bytes)
-            .as_ref()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>()
-    };
+    let sum = |bytes| data_encoding::HEXLOWER.encode(digest(&SHA256, bytes).as_ref());
     let sums = format!("{}  meta.json\n{}  state.bin\n", sum(meta), sum(state));
     let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     for (name, bytes) in [

@@ -256,10 +256,7 @@ mod tests {
                 &ring::digest::SHA256,
                 &file(&format!("vendor/{name}")).unwrap(),
             );
-            hash.as_ref()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect::<String>()
+            data_encoding::HEXLOWER.encode(hash.as_ref())
         };
         for (hash, name) in &rows {
             assert_eq!(hex(name), *hash, "{name}");

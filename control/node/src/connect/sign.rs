@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use callboard_proto::Index;
 use callboard_proto::clock;
-use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, Hidden};
+use data_encoding::HEXLOWER;
 use pem::{EncodeConfig, LineEnding, Pem};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rcgen::{
@@ -23,6 +23,7 @@ use rustls::pki_types::pem::PemObject as _;
 use time::OffsetDateTime;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::utils::format_serial;
 
 use super::settings::{KeyKind, ProvidedRoot};
 
@@ -79,15 +80,6 @@ pub fn service_uri(trust_domain: &str, datacenter: &str, service: &str) -> Strin
     )
 }
 
-fn colons(bytes: &[u8]) -> Text {
-    bytes
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect::<Vec<_>>()
-        .join(":")
-        .into()
-}
-
 fn key_id(key: &KeyPair) -> Vec<u8> {
     digest::digest(&digest::SHA256, &key.subject_public_key_info())
         .as_ref()
@@ -140,10 +132,7 @@ fn with_domain(
 /// A name that is unique among the roots of the mesh, so that a verifier cannot confuse two of
 /// them.
 fn root_name(key: &KeyPair, trust_domain: &str) -> String {
-    let id: String = key_id(key)[..4]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let id = HEXLOWER.encode(&key_id(key)[..4]);
     let short: String = trust_domain.chars().take(8).collect();
     format!("root-{id}.ca.{short}.consul")
 }
@@ -245,10 +234,11 @@ fn row(der: &CertificateDer<'_>, key: &KeyPair, serial: u64) -> Result<CaRoot, S
 
     let validity = parsed.validity();
     Ok(CaRoot {
-        id: colons(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
+        id: format_serial(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()).into(),
         name: ROOT_NAME.into(),
         serial,
-        signing_key_id: colons(&subject_key_id(&parsed).unwrap_or_else(|| key_id(key))),
+        signing_key_id: format_serial(&subject_key_id(&parsed).unwrap_or_else(|| key_id(key)))
+            .into(),
         not_before: validity.not_before.timestamp(),
         not_after: validity.not_after.timestamp(),
         certificate: pem(der).into(),

@@ -4,17 +4,17 @@
 //! this node. It is stopped, with everything that it started, when the session ends, its output
 //! cannot be written, or the node stops.
 
-use std::fs;
+use std::fs::Permissions;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use callboard::check::open_files;
 use callboard_common::child_process::{self, ChildProcess, ProcessOutput, ProgramError};
 use callboard_common::exec::{Job, JobKeys, Part};
+use tempfile::TempPath;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -76,29 +76,12 @@ pub(super) async fn run(
     };
 
     let code = match start(job).await {
-        Ok((mut program, mut output, _script)) => {
-            let ended = tokio::select! {
-                ended = write_output(&mut program, &mut output, &mut results, silence) => ended,
-                () = store.session_ended() => Err(Halt::JobStore(JobStoreError::Gone)),
-                () = stop.cancelled() => Err(Halt::Stopping),
-            };
-            match ended {
-                Ok(status) => code(status),
-                Err(halt) => {
-                    // The program is stopped first, whether or not the reason can be written.
-                    let status = program.end().await;
-                    match halt {
-                        Halt::JobStore(error) => return Err(error),
-                        Halt::Stopping => {
-                            results
-                                .write_piece(b"\ncallboard: this node is stopping\n")
-                                .await?;
-                        }
-                        Halt::ChildProcess(error) => results.write_error(&error).await?,
-                    }
-                    status.map_or(NO_CODE, code)
-                }
+        Ok((program, output, script)) => {
+            let ended = run_to_end(program, output, &mut results, silence, stop).await;
+            if let Some(script) = script {
+                delete_script(script);
             }
+            ended?
         }
         Err(error) => {
             results.write_error(&error).await?;
@@ -109,6 +92,39 @@ pub(super) async fn run(
     // The exit code is the last key: the caller takes it for the end of the output.
     store.write(Part::Exit, code.to_string().as_bytes()).await?;
     Ok(code)
+}
+
+/// Writes the output of a program until it exits or has to be stopped. Returns its exit code.
+async fn run_to_end(
+    mut program: ChildProcess,
+    mut output: ProcessOutput,
+    results: &mut ResultWriter<'_>,
+    silence: Duration,
+    stop: &CancellationToken,
+) -> Result<i32, JobStoreError> {
+    let store = results.store;
+    let ended = tokio::select! {
+        ended = write_output(&mut program, &mut output, results, silence) => ended,
+        () = store.session_ended() => Err(Halt::JobStore(JobStoreError::Gone)),
+        () = stop.cancelled() => Err(Halt::Stopping),
+    };
+    let halt = match ended {
+        Ok(status) => return Ok(code(status)),
+        Err(halt) => halt,
+    };
+
+    // The program is stopped first, whether or not the reason can be written.
+    let status = program.end().await;
+    match halt {
+        Halt::JobStore(error) => return Err(error),
+        Halt::Stopping => {
+            results
+                .write_piece(b"\ncallboard: this node is stopping\n")
+                .await?;
+        }
+        Halt::ChildProcess(error) => results.write_error(&error).await?,
+    }
+    Ok(status.map_or(NO_CODE, code))
 }
 
 /// The exit code; for a signal, the number that a shell reports.
@@ -229,35 +245,24 @@ impl ResultWriter<'_> {
     }
 }
 
-/// A script file, deleted when dropped.
-struct Script {
-    path: PathBuf,
+/// Writes a file that only its owner can read, change and run. It is closed, because an open file
+/// cannot be run.
+fn write_script(bytes: &[u8]) -> io::Result<TempPath> {
+    let mut file = tempfile::Builder::new()
+        .prefix("callboard-exec-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempfile()?;
+    file.write_all(bytes)?;
+    Ok(file.into_temp_path())
 }
 
-impl Script {
-    /// Writes a file that only its owner can read, change and run.
-    fn write(bytes: &[u8]) -> io::Result<Script> {
-        let path = std::env::temp_dir().join(format!("callboard-exec-{}", uuid::Uuid::new_v4()));
-        let mut file = fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o700)
-            .open(&path)?;
-        let script = Script { path };
-        file.write_all(bytes)?;
-        Ok(script)
-    }
-}
-
-impl Drop for Script {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_file(&self.path) {
-            warn!(
-                path = %self.path.display(),
-                error = &error as &dyn std::error::Error,
-                "could not delete a script file"
-            );
-        }
+/// Dropping the path deletes the file too, but hides a failure.
+fn delete_script(script: TempPath) {
+    if let Err(error) = script.close() {
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "could not delete a script file"
+        );
     }
 }
 
@@ -270,7 +275,7 @@ fn without_tokens(mut command: Command) -> Command {
 
 /// Starts the program of a remote execution. If it is a script, its temporary file is returned too,
 /// and must be kept until the program has ended.
-async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>), ProgramError> {
+async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<TempPath>), ProgramError> {
     // Arguments take precedence over a script, and a script over a command for the shell.
     if !job.args.is_empty() || job.script.is_empty() {
         let by_shell = job.args.is_empty();
@@ -287,7 +292,7 @@ async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>)
     let bytes = job.script.0;
     // A file with an interpreter line runs as it is; others are read by the shell.
     let has_interpreter_line = bytes.starts_with(b"#!");
-    let written = tokio::task::spawn_blocking(move || Script::write(&bytes)).await;
+    let written = tokio::task::spawn_blocking(move || write_script(&bytes)).await;
     let script = written
         .map_err(io::Error::other)
         .flatten()
@@ -296,10 +301,10 @@ async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>)
     let mut tries = 1;
     loop {
         let command = if has_interpreter_line {
-            open_files::command(&script.path)
+            open_files::command(&script)
         } else {
             let mut shell = open_files::command(child_process::shell());
-            shell.arg(&script.path);
+            shell.arg(&script);
             shell
         };
         match ChildProcess::piped(without_tokens(command)) {
@@ -372,10 +377,10 @@ mod tests {
             ..Job::default()
         };
         assert!(matches!(start(job).await, Err(ProgramError::Start(_))));
-        let script = Script::write(b"#!/no/such/interpreter\n").unwrap();
-        let path = script.path.clone();
-        assert!(path.exists());
-        drop(script);
+        let script = write_script(b"#!/no/such/interpreter\n").unwrap();
+        let path = script.to_path_buf();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        delete_script(script);
         assert!(!path.exists());
     }
 

@@ -148,12 +148,9 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
 fn show(leaf: &Leaf) -> LeafShown {
     // The format of certificates: big-endian, without leading zeros.
     let bytes = leaf.serial.to_be_bytes();
-    let digits = bytes
-        .iter()
-        .skip_while(|byte| **byte == 0)
-        .map(|byte| format!("{byte:02x}"));
+    let zero_bytes = leaf.serial.leading_zeros() as usize / 8;
     LeafShown {
-        serial_number: digits.collect::<Vec<_>>().join(":").into(),
+        serial_number: x509_parser::utils::format_serial(&bytes[zero_bytes..]).into(),
         cert_pem: leaf.chain.clone(),
         private_key_pem: leaf.key.reveal().into(),
         service: leaf.service.clone(),
