@@ -15,7 +15,8 @@
 //! | `callboard-release` | guarded releases of services | node |
 //! | `callboard-cli` | the commands that are clients of a node | diagnosis, registry |
 //! | `callboard-diagnosis` | the judges of problems and of calls | common |
-//! | `callboard-common` | what a node and the command line share | |
+//! | `callboard-common` | what a node and the command line share | process |
+//! | `callboard-process` | child processes, open files and the journal, shared with the sidecar | |
 //! | `callboard-cluster` ([`cluster`]) | membership, RPC, access control, TLS, waiting for changes | registry, consensus, common |
 //! | `callboard-registry` ([`registry`]) | the deterministic state machine, snapshots, prepared queries | |
 //!

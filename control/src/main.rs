@@ -18,7 +18,7 @@ const COMMIT: &str = match option_env!("CALLBOARD_COMMIT") {
 };
 
 fn main() -> ExitCode {
-    if let Some(failed) = callboard::check::open_files::launch() {
+    if let Some(failed) = callboard_process::open_files::launch() {
         return failed;
     }
 

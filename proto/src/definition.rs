@@ -97,7 +97,6 @@ impl Probe {
     }
 
     /// Its type, which can tell more than its variant.
-    #[doc(hidden)]
     #[must_use]
     pub fn check_type(&self) -> CheckType {
         match self {

@@ -105,10 +105,6 @@ pub enum IntentionDecision<'a> {
     Default(Action),
 }
 
-// The former name. It is a re-export because variants cannot be imported through a type alias.
-#[doc(no_inline)]
-pub use IntentionDecision as Verdict;
-
 impl IntentionDecision<'_> {
     /// Returns whether every request is allowed.
     #[must_use]

@@ -8,6 +8,7 @@
 //! - [`config_entry`]: the rules by which clients reach services; [`intention`]: which intention
 //!   applies to a call;
 //! - [`enforce`]: intentions as conditions on requests, for every enforcer;
+//! - [`good_calls`]: what a route usually gives, which callers and the leader learn alike;
 //! - [`coordinate`]: network coordinates and distances of nodes;
 //! - [`acl`]: access control: resources, rules, and how they are evaluated;
 //! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know
@@ -28,11 +29,8 @@ pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
 pub mod check;
-#[doc(hidden)]
 pub mod check_type;
 pub mod clock;
-mod compat;
-#[doc(hidden)]
 pub mod condition;
 mod config_api;
 pub mod config_entry;
@@ -44,20 +42,17 @@ pub mod duration;
 pub mod enforce;
 mod escape;
 pub mod filter;
+pub mod good_calls;
 #[cfg(feature = "server")]
 pub mod hcl;
-#[doc(hidden)]
 pub mod histogram;
-#[doc(hidden)]
 pub mod http2;
 pub mod index;
 pub mod instance;
 pub mod intention;
 pub mod json;
-#[doc(hidden)]
 pub mod keeper;
 pub mod kv;
-#[doc(hidden)]
 pub mod legacy_text;
 pub mod name;
 pub mod node;
@@ -65,7 +60,6 @@ pub mod ports;
 pub mod position;
 #[cfg(feature = "server")]
 pub mod prepared;
-#[doc(hidden)]
 pub mod prometheus;
 #[cfg(feature = "schema")]
 mod schema;

@@ -21,7 +21,6 @@ pub(crate) fn non_empty_or<'a>(text: &'a str, default: &'a str) -> &'a str {
 }
 
 /// Shortens a client's text that an error or a log line repeats.
-#[doc(hidden)]
 #[must_use]
 pub fn clip(text: &str) -> String {
     text.chars().take(64).collect()

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use callboard::balance::{Balancer, PickRequest, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Endpoint, Load};
+use callboard::balance::{Balancer, Endpoint, Load, PickRequest, Policy};
+use callboard::internal::SnapshotExt as _;
+use callboard::watch::Snapshot;
 use rustix::time::{ClockId, clock_gettime};
 
 const ROUNDS: usize = 2000;

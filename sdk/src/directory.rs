@@ -21,7 +21,7 @@ const SUFFIX: &str = ".service.consul";
 /// a prepared query as the registry's DNS does.
 ///
 /// ```
-/// use callboard::directory::Directory;
+/// use callboard::Directory;
 ///
 /// assert_eq!(Directory::service_of("users"), Some("users"));
 /// assert_eq!(Directory::service_of("users.service.consul"), Some("users"));

@@ -47,20 +47,12 @@ pub use stats::{EndpointKey, EndpointStats, Outcome};
 pub(crate) use streams::{LONG_CALL_US, Streams};
 pub(crate) use weight::Weight;
 
-// Only for our own programs.
-#[doc(hidden)]
 pub use self::{
     call_log::{OpenConnection, RouteTree},
     failure::{Failure, HiddenBy},
 };
 
-// Internals, public for programs written for earlier releases.
-#[doc(hidden)]
 pub use self::{ejection::EjectionState, probe_pool::ProbePool};
-
-#[doc(hidden)]
-#[allow(deprecated, reason = "re-exports the names of earlier releases")]
-pub use crate::compat::endpoint::*;
 
 /// The state of an instance's worst check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -68,6 +68,7 @@ pub mod balance;
 pub mod blocking;
 pub mod call;
 pub mod client;
+pub mod http;
 #[cfg(feature = "hyper")]
 pub mod hyper;
 pub mod lock;
@@ -78,6 +79,7 @@ pub mod metrics;
 pub mod registration;
 #[cfg(feature = "reqwest")]
 pub mod reqwest;
+pub mod server;
 pub mod signal;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -86,126 +88,43 @@ pub mod tonic;
 pub mod tower;
 pub mod watch;
 
-mod app_variable;
-mod compat;
-#[cfg(unix)]
 #[doc(hidden)]
-pub mod journal;
+pub mod internal;
+
+mod app_variable;
+#[cfg(feature = "check")]
+mod check;
+mod config;
+#[cfg(any(feature = "hyper", feature = "reqwest"))]
+mod directory;
+mod endpoint;
+mod error;
+mod load;
+mod name;
 mod net;
+mod peers;
+mod rate_limit;
 #[cfg(feature = "metrics")]
 mod recorder;
 mod registry;
+mod request;
 mod retry;
+mod route;
 mod snapshot;
 mod system;
 mod thread_index;
-
-// Only for our own programs.
-#[doc(hidden)]
-pub mod good_calls;
-#[doc(hidden)]
-pub mod name;
-#[doc(hidden)]
-pub mod token_bucket;
-
-// The documentation shows the items of these modules in those above. Their own paths are those of
-// earlier releases. cargo-semver-checks skips what is hidden, so it is given `show_former_paths`.
-#[cfg(feature = "check")]
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod check;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod config;
-#[cfg(any(feature = "hyper", feature = "reqwest"))]
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod directory;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod endpoint;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod error;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod load;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod peers;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod rate_limit;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod request;
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod route;
-
-/// The former path of [`guide::migrate`].
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod migrate {}
-
-/// The former path of [`call::Backoff`].
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod backoff {
-    pub use crate::retry::Backoff;
-}
-
-/// The former path of the snapshots in [`watch`].
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod catalog {
-    pub use crate::snapshot::{Change, Member, Members, Snapshot};
-    pub use crate::watch::fixed_catalog::Catalog;
-    #[doc(hidden)]
-    pub use crate::watch::last_good_file::{LastGood, Store, StoreError};
-}
-
-/// The former path of the TCP connections in [`call`].
-#[cfg_attr(not(show_former_paths), doc(hidden))]
-pub mod connect {
-    pub use crate::call::{ConnectSettings, Connector, ServiceStream};
-}
-
-/// HTTP: the requests and responses of [`ServiceClient`], the settings of connections, and TLS.
-pub mod http {
-    #[doc(hidden)]
-    pub use crate::compat::http::*;
-    #[cfg(feature = "tls")]
-    pub use crate::net::Tls;
-    pub use crate::net::{
-        Address, ConnectError, Dialer, Memory, MemoryListener, PoolSettings, Protocol, RequestBody,
-        TlsOptions, UploadStalled, memory,
-    };
-    pub use crate::registry::{ApiResponse, StreamedResponse};
-    #[doc(inline)]
-    pub use crate::request::{Body, RequestBuilder, Response};
-    #[doc(no_inline)]
-    pub use crate::request::{HeaderMap, Method, StatusCode, header};
-
-    // Internals, public for the other crates of this workspace and for programs written for earlier
-    // releases.
-    #[doc(hidden)]
-    pub use crate::{
-        net::{
-            Bounds, Chunk, FileVersion, Pool, PooledConnection, ReplayBody, SendError, Stream,
-            UpgradedStream, discard, find_header, has_header, poll_write_joined, remove_header,
-        },
-        registry::{Transport, TransportSettings},
-    };
-}
-
-/// What a server does beside its registration: report its load, limit its requests, check its
-/// health. The adapters for axum and tonic do the first two by themselves.
-pub mod server {
-    #[cfg(feature = "check")]
-    #[doc(inline)]
-    pub use crate::check;
-    #[doc(inline)]
-    pub use crate::{load, rate_limit};
-}
+mod token_bucket;
 
 /// The types of the registry's API that appear in signatures of this crate.
 pub use callboard_proto as proto;
 pub use callboard_proto::api::query::ReadOptions;
 pub use callboard_proto::{CheckStatus, Index};
 
-#[doc(inline)]
-pub use self::{
-    client::Client,
-    config::ClientBuilder,
-    error::{Cause, Error},
-    registration::{Drain, Registered, Service},
-    request::ServiceClient,
-};
+pub use client::handle::Client;
+pub use config::ClientBuilder;
+#[cfg(any(feature = "hyper", feature = "reqwest"))]
+pub use directory::Directory;
+pub use error::{Cause, Error};
+pub use registration::registered::{Drain, Registered};
+pub use registration::service::Service;
+pub use request::ServiceClient;

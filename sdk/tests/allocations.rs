@@ -4,9 +4,11 @@
 
 use std::sync::Arc;
 
-use callboard::balance::{Balancer, BalancerSettings, PickRequest, Policy, SlowStart};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Endpoint, Load, Outcome};
+use callboard::balance::{
+    Balancer, BalancerSettings, Endpoint, Load, Outcome, PickRequest, Policy, SlowStart,
+};
+use callboard::internal::SnapshotExt as _;
+use callboard::watch::Snapshot;
 
 fn policies() -> Vec<Policy> {
     vec![

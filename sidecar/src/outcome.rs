@@ -3,8 +3,9 @@
 //! Responses, metrics and logs share these names. This is the only place that chooses the status
 //! for a failure.
 
-use callboard::endpoint::{Failure as Cause, Outcome};
-use callboard::error::Rejection;
+use callboard::balance::Outcome;
+use callboard::internal::Rejection;
+use callboard::internal::balance::Failure as Cause;
 use http::{HeaderName, StatusCode};
 
 /// The header with the kind of failure. Only responses of a sidecar itself have it.

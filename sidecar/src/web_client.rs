@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
-use callboard::http::{Bounds, Dialer, Pool, PoolSettings, ReplayBody, Tls, TlsOptions};
+use callboard::http::{Dialer, PoolSettings, Tls, TlsOptions};
+use callboard::internal::net::{Bounds, Pool, ReplayBody};
 use http::header::{HOST, RETRY_AFTER};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Request, Response};

@@ -8,8 +8,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use callboard::Client;
-use callboard::registration::{Registered, Service};
+use callboard::{Client, Registered, Service};
 use callboard_tests::backend::Backend;
 use callboard_tests::dns::Dns;
 use callboard_tests::http::Http;

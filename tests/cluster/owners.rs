@@ -5,8 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use callboard::Client;
-use callboard::registration::Service;
+use callboard::{Client, Service};
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
 use callboard_tests::port::with_fixed_ports;
 use callboard_tests::wait;

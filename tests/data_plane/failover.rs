@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use callboard::Client;
 use callboard::balance::Policy;
-use callboard::registration::Service;
+use callboard::{Client, Service};
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, text, wait_for_voters};

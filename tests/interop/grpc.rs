@@ -9,9 +9,8 @@ use std::process::{ChildStdin, Command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::balance::{Balancer, PickRequest, Policy, hash};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint, PickRequest, Policy, hash};
+use callboard::watch::Snapshot;
 use callboard_tests::http::Http;
 use callboard_tests::member::{Member, text, wait_for_leader, wait_for_voters};
 use callboard_tests::node::Node;

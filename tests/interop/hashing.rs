@@ -7,9 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::{Balancer, PickRequest, Policy, hash};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint, PickRequest, Policy, hash};
+use callboard::watch::Snapshot;
 use callboard_tests::backend::Backend;
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::process::Process;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use callboard::balance::Policy;
 use callboard::call::RulesState;
+use callboard::call::route::CallView;
 use callboard::client::{EventFilter, KvPut};
-use callboard::route::CallView;
 use callboard::{Client, Service};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::query::ReadOptions;

@@ -10,7 +10,7 @@ use serde_json::Value;
 /// The packages of the workspace in layers. A package depends only on those of earlier layers,
 /// except for its own tests.
 const LAYERS: [&[&str]; 8] = [
-    &["callboard-proto"],
+    &["callboard-process", "callboard-proto"],
     &["callboard", "callboard-consensus", "callboard-registry"],
     &["callboard-common"],
     &["callboard-cluster", "callboard-diagnosis"],
@@ -22,7 +22,8 @@ const LAYERS: [&[&str]; 8] = [
 ];
 
 /// `(package, dependencies that it must not have)`.
-const FORBIDDEN: [(&str, &[&str]); 7] = [
+const FORBIDDEN: [(&str, &[&str]); 8] = [
+    ("callboard", &["callboard-process"]),
     (
         "callboard-proto",
         &["tokio", "hyper", "hickory-proto", "hickory-resolver"],

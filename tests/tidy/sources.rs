@@ -4,7 +4,7 @@
 use callboard_tests::sources::{files, sources};
 
 /// The directories of the packages that make up the product.
-pub(crate) const PACKAGES: [&str; 15] = [
+pub(crate) const PACKAGES: [&str; 16] = [
     "proto",
     "sdk",
     "sidecar",
@@ -16,6 +16,7 @@ pub(crate) const PACKAGES: [&str; 15] = [
     "control/consensus",
     "control/diagnosis",
     "control/node",
+    "control/process",
     "control/registry",
     "control/migrate",
     "control/release",

@@ -94,6 +94,6 @@ fn other_cluster() -> Failure {
 pub(crate) fn unreachable(error: &callboard::Error) -> Failure {
     Failure::Refused(format!(
         "this request belongs to Consul during the move: {}",
-        callboard::error::chain(error)
+        callboard::internal::chain(error)
     ))
 }

@@ -1,7 +1,8 @@
 //! The certificate that a server presents.
 
-use callboard::config::ClientBuilder;
+use callboard::ClientBuilder;
 use callboard::http::Address;
+use callboard::internal::ClientBuilderExt as _;
 pub(crate) use callboard_common::tls::{Certificate, Validity};
 
 /// Reads the certificate that a server presents, without trusting it.

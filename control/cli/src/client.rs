@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::Client;
-use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
 use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
+use callboard::internal::ClientExt as _;
+use callboard::internal::config::{token_from_env, variable_in_use};
+use callboard::{Client, ClientBuilder};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use callboard_proto::bridge::{BRIDGE, Connection, FORWARDED};
 use clap::Args;

@@ -5,8 +5,8 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use callboard::config::variable_in_use;
 use callboard::http::TlsOptions;
+use callboard::internal::config::variable_in_use;
 use callboard_proto::api::query::parse_bool;
 use serde_json::{Value, json};
 

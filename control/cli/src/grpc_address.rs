@@ -1,5 +1,6 @@
 //! Finds an agent's xDS address: from the flag, the environment, or the agent itself.
 
+use callboard::internal::ClientExt as _;
 use serde::Deserialize;
 
 use crate::client::{Api, Target};

@@ -9,9 +9,9 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use callboard::check::open_files;
-use callboard::check::process_group::ProcessGroup;
-pub use callboard::check::process_group::ProcessOutput;
+use callboard_process::group::ProcessGroup;
+pub use callboard_process::group::ProcessOutput;
+use callboard_process::open_files;
 use rustix::process::Signal;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};

@@ -1,8 +1,7 @@
 //! The client for Consul that the servers and the bridge share in a move.
 
-use callboard::Client;
-use callboard::config::ClientBuilder;
 use callboard::http::{Address, Dialer, Tls};
+use callboard::{Client, ClientBuilder};
 use callboard_proto::bridge::Connection;
 
 /// A client for any host. Loopback addresses mean the host of the bridge, and are used only if

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use callboard::Client;
-use callboard::config::{ClientBuilder, SERVICE_ACCOUNT_TOKEN};
 use callboard::http::{Address, Dialer, Tls};
+use callboard::internal::config::SERVICE_ACCOUNT_TOKEN;
+use callboard::{Client, ClientBuilder};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::escape;
 use http::{Method, StatusCode};
@@ -28,7 +28,7 @@ pub struct Error(String);
 
 impl From<callboard::Error> for Error {
     fn from(error: callboard::Error) -> Self {
-        Error(callboard::error::chain(&error))
+        Error(callboard::internal::chain(&error))
     }
 }
 

@@ -5,16 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use callboard::balance::{Balancer, BalancerSettings, PickRequest, Policy, hash};
-use callboard::call::ResolvedRules;
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
-use callboard::route::{Algorithm, CallView, Chosen, Rules, Target};
-use callboard::watch::watched_endpoint;
+use callboard::balance::{Balancer, BalancerSettings, Endpoint, PickRequest, Policy, hash};
+use callboard::call::route::CallView;
+use callboard::internal::BalancerExt as _;
+use callboard::internal::call::ResolvedRules;
+use callboard::internal::route::{Chosen, Rules, Target};
+use callboard::internal::watch::watched_endpoint;
+use callboard::watch::Catalog;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use callboard_proto::config_entry::Algorithm;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, Route};
 use callboard_proto::instance::UDP_META;
 use schemars::JsonSchema;

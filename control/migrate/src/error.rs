@@ -8,7 +8,7 @@ pub enum Error {
     /// A request got no response, or was refused.
     #[error(
         "{}",
-        callboard_common::text::mask::mask(&callboard::error::chain(.0)).replace('\n', " ")
+        callboard_common::text::mask::mask(&callboard::internal::chain(.0)).replace('\n', " ")
     )]
     Request(callboard::Error),
     /// The addresses or settings do not fit together.

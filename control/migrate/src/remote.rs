@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use callboard::Client;
 use callboard::http::{Address, ApiResponse};
+use callboard::internal::ClientExt as _;
 use callboard_common::target::Target;
 use callboard_proto::api::meta::INDEX;
 use callboard_proto::api::txn::TxnShown;
@@ -149,7 +150,7 @@ impl Remote {
             }
 
             failures += 1;
-            sleep(callboard::backoff::Backoff::default().delay(failures.min(5), fastrand::u32(..)))
+            sleep(callboard::call::Backoff::default().delay(failures.min(5), fastrand::u32(..)))
                 .await;
         }
     }

@@ -9,7 +9,7 @@ use callboard_proto::api::discovery_chain::Chain;
 use callboard_proto::config_entry::compile::{CompileRequest, compile};
 use callboard_proto::config_entry::{Action, ConfigEntry, EntryKind, InvalidEntry};
 use callboard_proto::enforce::requires_jwt;
-use callboard_proto::intention::{ANY, Intention, Verdict, decide};
+use callboard_proto::intention::{ANY, Intention, IntentionDecision, decide};
 use callboard_proto::text::Text;
 
 use crate::command::{Outcome, Refusal};
@@ -154,7 +154,7 @@ impl Registry {
             default,
         );
         match &verdict {
-            Verdict::Matched(intention, _) if self.required_jwt(intention).is_some() => {
+            IntentionDecision::Matched(intention, _) if self.required_jwt(intention).is_some() => {
                 (false, format!("{}, which requires a JWT", verdict.reason()))
             }
             _ => (verdict.is_allowed(), verdict.reason()),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use callboard::good_calls::{Histogram, Outcomes, Share, USUAL_CALLS};
 use callboard_proto::api::traffic::INTERVAL_MS;
+use callboard_proto::good_calls::{Histogram, Outcomes, Share, USUAL_CALLS};
 
 use crate::changed_routes::ChangedRoutes;
 use crate::crashes::Crashes;

@@ -92,7 +92,7 @@ pub(crate) fn validate(plan: &ReleasePlan, service: &str) -> Result<(), Error> {
         filter: plan.selector(),
         only_passing: false,
     };
-    callboard::route::Subset::new(service, "new", &subset)
+    callboard::internal::route::Subset::new(service, "new", &subset)
         .map(drop)
         .map_err(|error| Error::Invalid(error.to_string()))
 }

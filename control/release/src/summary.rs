@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard::good_calls::{Histogram, Share, USUAL_CALLS};
 use callboard_proto::api::traffic::{EndpointCalls, FailureCount, OVERDUE_MS, RouteCalls};
+use callboard_proto::good_calls::{Histogram, Share, USUAL_CALLS};
 use callboard_proto::legacy_text::CallStatus;
 
 use crate::evidence::{BadCalls, Calls, Evidence, RouteHistory, Side, Times};

@@ -1,7 +1,8 @@
 //! A service with releases in a registry, without a cluster.
 
+use callboard::call::route::CallView;
 use callboard::http::{HeaderMap, Method};
-use callboard::route::{CallView, Entries, compile};
+use callboard::internal::route::{Entries, compile};
 use callboard_node::catalog::service_entry;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::api::health::ServiceEntry;
@@ -197,7 +198,7 @@ impl Web {
         let first_of = |position: usize| {
             let target = &rules.targets()[position];
             let is_meant = |entry: &&ServiceEntry| {
-                let endpoint = callboard::watch::endpoint(entry);
+                let endpoint = callboard::internal::watch::endpoint(entry);
                 let subset = target.subset.as_ref();
                 &*target.service == "web" && subset.is_none_or(|subset| subset.holds(&endpoint))
             };

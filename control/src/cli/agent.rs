@@ -77,7 +77,7 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
     );
 
     // The limit on open files bounds how many connections the node accepts.
-    if let Some(limit) = callboard::check::open_files::raise() {
+    if let Some(limit) = callboard_process::open_files::raise() {
         callboard_cluster::descriptors::set_limit(limit);
     }
     let process = Process {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use callboard::config::TokenFile;
+use callboard::internal::config::TokenFile;
 use callboard_cluster::acl::{AgentTokens, Secret, TokenUse};
 use callboard_proto::acl::Fallback;
 

@@ -4,7 +4,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use callboard::check::Context;
+use callboard::internal::ContextExt as _;
+use callboard::server::check::Context;
 use callboard_cluster::RpcTls;
 use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::tls::{Purpose, Tls, TlsError};

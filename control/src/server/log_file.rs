@@ -5,8 +5,8 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use callboard::journal;
 use callboard_common::text::mask::mask;
+use callboard_process::journal;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tracing::{Level, Metadata};

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::http::FileVersion;
+use callboard::internal::net::FileVersion;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::config::TokenFile;
+use callboard::internal::config::TokenFile;
 use callboard_cluster::acl::{Acl, TokenUse};
 use tokio_util::sync::CancellationToken;
 use tracing::error;

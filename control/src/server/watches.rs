@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use callboard::check::Context;
+use callboard::server::check::Context;
 use callboard_api::{Api, read_locally};
 use callboard_cluster::tasks::Tasks;
 use callboard_common::text::printable::one_line;

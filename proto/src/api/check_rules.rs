@@ -258,7 +258,6 @@ impl CheckRequest {
     }
 
     /// Returns the type by the first field with an address, even if the request is not valid.
-    #[doc(hidden)]
     #[must_use]
     pub fn network_type(&self) -> Option<CheckType> {
         let addresses = [

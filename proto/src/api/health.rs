@@ -111,7 +111,6 @@ impl HealthCheck {
     }
 
     /// Its condition. Consul's responses have no field for that, so the texts tell it.
-    #[doc(hidden)]
     #[must_use]
     pub fn condition(&self) -> Condition {
         legacy_text::condition_of_check(self.id.as_str(), &self.notes, &self.output)

@@ -5,7 +5,6 @@
 
 #[cfg(feature = "server")]
 pub mod acl;
-#[doc(hidden)]
 pub mod acme;
 pub mod agent;
 pub mod catalog;
@@ -39,7 +38,6 @@ pub mod traffic;
 pub mod txn;
 mod unused_fields;
 pub mod valid;
-#[doc(hidden)]
 pub mod watched_entry;
 
 // Config entries build on this module, so their bodies are defined above it. Only their paths are

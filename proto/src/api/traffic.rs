@@ -15,7 +15,6 @@ pub use process::{ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::failure_log::*;
 use crate::json::null_as_empty;
 
 /// The time between two summaries of a process, unless the node asks for more, in milliseconds.

@@ -18,7 +18,6 @@ use super::{
     ConfigEntry, EntryKind, HeaderModifiers, HttpMatch, Route, RouteMatch, ServiceDefaults,
     ServiceResolver, ServiceRouter, ServiceSplitter, Split,
 };
-pub use crate::compat::compile::*;
 use crate::duration::GoDuration;
 use crate::text::non_empty_or;
 

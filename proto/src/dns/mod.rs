@@ -23,5 +23,3 @@ pub use answer::{InstanceRow, LookupResult, NodeRow, Order, Query, answer};
 pub use message::{Record, RecordData, RecordType, Reply, ResponseCode, Transport, View};
 pub use question::{Lookup, ParsedName, Zone};
 pub use settings::{ServiceTtl, Settings, Soa};
-
-pub use crate::compat::dns::*;

@@ -14,5 +14,4 @@ pub use output::{
     DRAINING_OUTPUT, PROCESS_ENDED, RUNTIME_STUCK, condition_of, condition_of_check,
     listens_elsewhere, only_timed_out,
 };
-pub(crate) use row_marks::OF_APPLICATION;
 pub use row_marks::{mark_check, mark_instance, unmark_check, unmark_instance};

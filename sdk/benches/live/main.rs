@@ -28,11 +28,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use callboard::balance::{Balancer, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Clock, Endpoint};
-use callboard::load::{ProbeBudget, Prober, ProberSettings};
+use callboard::balance::{Balancer, Clock, Endpoint, Policy};
+use callboard::internal::load::{ProbeBudget, Prober, ProberSettings};
 use callboard::tower::HttpService;
+use callboard::watch::Snapshot;
 use callboard_tests::tools::ENVOY;
 use http::Request;
 use http_body_util::{BodyExt, Empty};

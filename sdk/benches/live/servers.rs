@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::load::{LoadReporter, ReportLoadLayer, Responder};
+use callboard::internal::load::Responder;
+use callboard::server::load::{LoadReporter, ReportLoadLayer};
 use callboard_tests::process::Process;
 use http::{Request, Response};
 use http_body_util::Full;

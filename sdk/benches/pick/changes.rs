@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::Instant;
 
-use callboard::balance::{Balancer, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint, Policy};
+use callboard::watch::Snapshot;
 
 use crate::median;
 use crate::table::{policies, row, rows};

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use callboard::balance::{Balancer, PickGuard, PickRequest, Policy};
-use callboard::catalog::Snapshot;
+use callboard::watch::Snapshot;
 
 use crate::table::{policies, row, rows};
 use crate::{busy, median, nanos};

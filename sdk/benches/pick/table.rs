@@ -5,9 +5,8 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use callboard::balance::{Balancer, EndpointSet, PickRequest, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Endpoint, Outcome};
+use callboard::balance::{Balancer, Endpoint, EndpointSet, Outcome, PickRequest, Policy};
+use callboard::watch::Snapshot;
 
 use crate::peers::Tower;
 use crate::{median, nanos};

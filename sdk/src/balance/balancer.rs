@@ -264,9 +264,8 @@ impl Balancer {
 
     /// Returns the endpoints that calls may go to, each with its share by zone and weight. The
     /// shares add up to 1. Latency and ejection are ignored.
-    #[doc(hidden)]
     #[must_use]
-    pub fn shares(&self) -> Vec<(Arc<Member>, f64)> {
+    pub(crate) fn shares(&self) -> Vec<(Arc<Member>, f64)> {
         match &self.shared.current.load().localities {
             Some(localities) => localities.shares(),
             None => Vec::new(),

@@ -9,7 +9,7 @@ use super::hash;
 
 /// A counter that gives each pick a sequence number, called its turn.
 #[derive(Clone, Copy, Debug)]
-pub struct PickCounter<'a> {
+pub(super) struct PickCounter<'a> {
     counter: &'a AtomicU64,
     exclusive: bool,
 }
@@ -19,7 +19,7 @@ impl<'a> PickCounter<'a> {
     /// value.
     #[inline]
     #[must_use]
-    pub const fn shared(counter: &'a AtomicU64) -> Self {
+    pub(super) const fn shared(counter: &'a AtomicU64) -> Self {
         Self {
             counter,
             exclusive: false,
@@ -30,7 +30,7 @@ impl<'a> PickCounter<'a> {
     /// may get the same turn.
     #[inline]
     #[must_use]
-    pub const fn exclusive(counter: &'a AtomicU64) -> Self {
+    pub(super) const fn exclusive(counter: &'a AtomicU64) -> Self {
         Self {
             counter,
             exclusive: true,
@@ -40,7 +40,7 @@ impl<'a> PickCounter<'a> {
     /// Takes a turn: one more than the last turn taken on this counter.
     #[inline]
     #[must_use]
-    pub fn turn(self) -> u64 {
+    pub(super) fn turn(self) -> u64 {
         if !self.exclusive {
             return self.counter.fetch_add(1, Relaxed);
         }
@@ -52,7 +52,7 @@ impl<'a> PickCounter<'a> {
     /// Takes 64 random bits, good enough for balancing only: SplitMix64 over the turns.
     #[inline]
     #[must_use]
-    pub fn random(self) -> u64 {
+    pub(super) fn random(self) -> u64 {
         hash::mix(self.turn().wrapping_mul(hash::GOLDEN))
     }
 

@@ -157,9 +157,8 @@ impl PickGuard {
     }
 
     /// Counts a raw connection to the endpoint as open, for the traffic summaries.
-    #[doc(hidden)]
     #[must_use]
-    pub fn open_connection(&self) -> OpenConnection {
+    pub(crate) fn open_connection(&self) -> OpenConnection {
         self.stats().open_connection()
     }
 
@@ -195,8 +194,7 @@ impl PickGuard {
     }
 
     /// As [`Self::answered`], for a response that began some time ago.
-    #[doc(hidden)]
-    pub fn answered_ago(&mut self, ago: Duration) {
+    pub(crate) fn answered_ago(&mut self, ago: Duration) {
         if let Some(address) = &mut self.address {
             address.answered_ago(ago);
         }
@@ -245,21 +243,18 @@ impl PickGuard {
     }
 
     /// Records that the connection broke.
-    #[doc(hidden)]
-    pub fn record_broken(&mut self) {
+    pub(crate) fn record_broken(&mut self) {
         self.end(Some(Failure::Broken));
     }
 
     /// Records that the endpoint has refused the connection.
-    #[doc(hidden)]
-    pub fn record_rejection(&mut self, rejection: Rejection) {
+    pub(crate) fn record_rejection(&mut self, rejection: Rejection) {
         self.end(Some(rejection.failure()));
     }
 
     /// Records that the client spoke and got nothing, which is a failure where other endpoints
     /// respond.
-    #[doc(hidden)]
-    pub fn record_silence(&mut self) {
+    pub(crate) fn record_silence(&mut self) {
         self.end(Some(Failure::Silent));
     }
 

@@ -46,7 +46,7 @@ mod locality_tests;
 mod owners;
 mod picker;
 mod policy;
-mod probe_targets;
+pub(crate) mod probe_targets;
 mod ready;
 mod request;
 mod settings;
@@ -60,19 +60,14 @@ mod zone;
 mod zone_trouble;
 
 pub use balancer::Balancer;
-#[doc(hidden)]
-pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
 pub(crate) use group_weight::{Diversion, GroupWeight, bad_rate};
 pub(crate) use guard::EndListener;
 pub use guard::{NoEndpoint, PickGuard};
 pub use owners::Owners;
-#[allow(deprecated, reason = "re-exports a type of earlier releases")]
-pub use picker::Follower;
 pub use picker::{PickContext, Picker};
 pub use policy::{BuildPicker, Policy};
-#[doc(hidden)]
-pub use probe_targets::ProbeTargets;
+pub(crate) use probe_targets::ProbeTargets;
 pub use request::PickRequest;
 pub use settings::{BalancerSettings, EndpointFilter};
 pub use slow_start::SlowStart;
@@ -80,9 +75,6 @@ pub(crate) use source::SnapshotSource;
 pub use subset::Ordinal;
 pub use zone::ZoneSpillover;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "re-exports the names of earlier releases")]
-pub use crate::compat::balance::*;
 #[doc(inline)]
 pub use crate::endpoint::{
     Clock, Ejection, Endpoint, EndpointKey, EndpointLoad, EndpointStats, Health, Latency, Load,

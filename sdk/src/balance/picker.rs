@@ -35,49 +35,6 @@ pub trait Picker: Send + Sync {
         let _ = position;
         None
     }
-
-    /// Not called. [`Self::pick`] handles every request.
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.1", note = "implement `pick` only")]
-    fn pick_open(
-        &self,
-        set: &EndpointSet,
-        hash: Option<u64>,
-        counter: PickCounter<'_>,
-    ) -> Option<usize> {
-        let request = hash.map_or(PickRequest::any(), PickRequest::hash);
-        self.pick(set, &request, &mut PickContext::unfiltered(counter))
-    }
-
-    /// Not called. Each change builds a new picker off the request path.
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.1", note = "a picker is built for every change")]
-    #[allow(deprecated, reason = "its result is deprecated with it")]
-    fn follow(&self, before: &EndpointSet, now: &EndpointSet) -> Option<Follower> {
-        // Unused, but named for implementors.
-        let _ = (before, now);
-        None
-    }
-}
-
-/// The former result of `Picker::follow`, which is not called.
-#[doc(hidden)]
-#[deprecated(since = "0.3.1", note = "a picker is built for every change")]
-pub struct Follower(());
-
-#[allow(deprecated, reason = "the methods of a deprecated type")]
-impl Follower {
-    /// Discards the picker; exists so that programs written for earlier releases compile.
-    #[must_use]
-    pub fn lasting(_: impl Picker + 'static) -> Self {
-        Self(())
-    }
-
-    /// Discards the picker; exists so that programs written for earlier releases compile.
-    #[must_use]
-    pub fn interim(_: impl Picker + 'static) -> Self {
-        Self(())
-    }
 }
 
 /// The context of one pick: turns, random bits, and which endpoints are allowed.

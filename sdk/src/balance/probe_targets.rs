@@ -38,9 +38,8 @@ impl ProbeTargets {
 impl Balancer {
     /// Returns the endpoints to probe; `None` when the policy does not use probes, or no endpoint
     /// responds to them.
-    #[doc(hidden)]
     #[must_use]
-    pub fn targets(&self) -> Option<ProbeTargets> {
+    pub(crate) fn targets(&self) -> Option<ProbeTargets> {
         let Policy::Prequal { .. } = self.policy() else {
             return None;
         };
@@ -52,8 +51,7 @@ impl Balancer {
     }
 
     /// Records the load that a server reported with its response.
-    #[doc(hidden)]
-    pub fn note_load(&self, picked: &PickGuard, load: Load) {
+    pub(crate) fn note_load(&self, picked: &PickGuard, load: Load) {
         let endpoint = picked.endpoint();
         let stats = picked.stats();
         let now_ms = stats.clock().exact();

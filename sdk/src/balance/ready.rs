@@ -59,9 +59,8 @@ impl Balancer {
     }
 
     /// Returns [`Error::Hidden`] if access control hides instances from this balancer.
-    #[doc(hidden)]
     #[must_use]
-    pub fn hidden(&self) -> Option<Error> {
+    pub(crate) fn hidden(&self) -> Option<Error> {
         Some(Error::Hidden {
             permission: self.hidden_by()?.as_str(),
             service: self.snapshot().service().to_string(),

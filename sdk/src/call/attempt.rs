@@ -33,7 +33,7 @@ use crate::net::{
 use crate::snapshot::Member;
 
 /// Called with the endpoint of each attempt when it begins.
-pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
+pub(crate) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 
 /// How one attempt is made.
 pub(super) struct AttemptSettings<'a, T> {

@@ -182,7 +182,6 @@ pub(super) fn route_hash(route: &CallRoute, head: &Parts) -> u64 {
 }
 
 /// Returns whether a response is one of gRPC whose status comes in the trailers.
-#[doc(hidden)]
 #[inline]
 #[must_use]
 pub fn awaits_grpc_status(status: StatusCode, headers: &HeaderMap) -> bool {
@@ -198,7 +197,6 @@ pub(crate) fn grpc_end(trailers: Option<&HeaderMap>) -> Result<(), Failure> {
 
 /// Returns the status by whose class metrics count a response. For gRPC, whose HTTP status is
 /// always 200, it stands for the status in the headers; none if that comes in the trailers.
-#[doc(hidden)]
 #[inline]
 #[must_use]
 pub fn counted_status(status: StatusCode, headers: &HeaderMap) -> Option<StatusCode> {

@@ -38,7 +38,7 @@ impl Window {
 /// Counts samples in microseconds. A sample that is recorded while the windows change places may be
 /// lost.
 #[derive(Debug)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     windows: [Window; 2],
     /// How often the windows have changed places.
     turn: AtomicU64,
@@ -58,7 +58,7 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Records a sample. `now_us` may come from any clock.
-    pub fn record(&self, micros: u64, now_us: u64) {
+    pub(crate) fn record(&self, micros: u64, now_us: u64) {
         let turn = self.turn.load(Relaxed);
         let window = self.window(turn);
         window.counts[bucket(micros)].fetch_add(1, Relaxed);
@@ -86,23 +86,17 @@ impl Histogram {
 
     /// Returns the number of samples in both windows.
     #[must_use]
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.windows
             .iter()
             .map(|window| u64::from(window.total.load(Relaxed)))
             .sum()
     }
 
-    /// Returns whether there are no samples.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Returns the upper end of the bucket that contains this quantile, in microseconds; none
     /// without samples.
     #[must_use]
-    pub fn quantile(&self, share: f64) -> Option<u64> {
+    pub(crate) fn quantile(&self, share: f64) -> Option<u64> {
         // This is also none if another thread clears a window meanwhile.
         quantile_us(share, self.len(), |bucket| {
             let counts = self.windows.iter().map(|window| &window.counts[bucket]);

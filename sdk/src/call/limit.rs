@@ -50,7 +50,7 @@ impl Default for LimitSettings {
 
 /// The measurements of one time window.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct LatencyWindow {
+pub(crate) struct LatencyWindow {
     /// The mean latency in microseconds, above 0.
     pub took: f64,
     /// The highest number of concurrent calls.
@@ -61,7 +61,7 @@ pub struct LatencyWindow {
 
 /// The state of an adaptive limit.
 #[derive(Debug, Clone)]
-pub struct Gradient {
+pub(crate) struct Gradient {
     settings: LimitSettings,
     limit: f64,
     /// The latency without a queue, as far as it is known; 0 before the first window.
@@ -71,7 +71,7 @@ pub struct Gradient {
 impl Gradient {
     /// Builds the initial state. If the bounds contradict each other, the lower one counts.
     #[must_use]
-    pub fn new(settings: LimitSettings) -> Self {
+    pub(crate) fn new(settings: LimitSettings) -> Self {
         let min = settings.min.max(1);
         let settings = LimitSettings {
             min,
@@ -88,12 +88,12 @@ impl Gradient {
 
     /// Returns the limit.
     #[must_use]
-    pub fn limit(&self) -> u32 {
+    pub(crate) fn limit(&self) -> u32 {
         self.limit as u32
     }
 
     /// Applies the measurements of one window and returns the new limit.
-    pub fn update(&mut self, window: LatencyWindow) -> u32 {
+    pub(crate) fn update(&mut self, window: LatencyWindow) -> u32 {
         if !window.took.is_finite() || window.took <= 0.0 {
             return self.limit();
         }

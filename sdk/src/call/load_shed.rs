@@ -33,13 +33,6 @@ impl LoadShedLayer {
             limiter: Limiter::new(settings),
         }
     }
-
-    /// Returns the limit, for monitoring.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn limiter(&self) -> &Limiter {
-        &self.limiter
-    }
 }
 
 impl<S> Layer<S> for LoadShedLayer {
@@ -150,10 +143,7 @@ mod tests {
         let marks =
             [0, 4].map(|at| Undelivered::of(responses[at].status(), responses[at].headers()));
         assert_eq!(marks, [None, Some(Undelivered::Overloaded)]);
-        assert_eq!(
-            (layer.limiter().in_flight(), layer.limiter().refused()),
-            (0, 2)
-        );
+        assert_eq!((layer.limiter.in_flight(), layer.limiter.refused()), (0, 2));
         assert_eq!(
             service.call(Request::new(())).await.unwrap().status(),
             StatusCode::OK

@@ -16,10 +16,10 @@ mod attempt_log;
 mod attempt_outcome;
 mod caller_identity;
 mod capacity_refusals;
-mod classify;
-mod dead_server;
+pub(crate) mod classify;
+pub(crate) mod dead_server;
 mod deadline;
-mod declared_protocol;
+pub(crate) mod declared_protocol;
 mod destination;
 mod fault;
 mod health_paths;
@@ -29,7 +29,7 @@ mod histogram;
 mod host_name;
 mod judged_body;
 mod limit;
-mod limiter;
+pub(crate) mod limiter;
 #[cfg(feature = "tower")]
 mod load_shed;
 mod mesh_access;
@@ -37,75 +37,61 @@ mod normalize_request;
 #[cfg(feature = "opentelemetry")]
 mod otel;
 mod own_datacenter;
-mod plan;
+pub(crate) mod plan;
 mod preparation;
 #[cfg(feature = "tower")]
 mod propagation;
-mod removal;
+pub(crate) mod removal;
 mod removal_signal;
 mod reported;
-mod resolved_rules;
+pub(crate) mod resolved_rules;
 mod response_body;
 mod response_end;
 mod retry_loop;
 mod rules_watch;
-mod served;
+pub(crate) mod served;
 mod service;
 mod settings;
 mod span;
-mod stats;
+pub(crate) mod stats;
 mod tcp;
-mod telemetry;
-mod time_limits;
-mod trace_context;
+pub(crate) mod telemetry;
+pub(crate) mod time_limits;
+pub(crate) mod trace_context;
 mod transport;
 mod upstream;
 
-#[doc(hidden)]
-pub use crate::net::is_grpc;
+pub(crate) use crate::net::is_grpc;
 pub(crate) use caller_identity::CallerIdentity;
-pub use classify::{ResponseClassifier, awaits_grpc_status, counted_status};
-#[doc(hidden)]
-pub use dead_server::ServerWatch;
+pub use classify::ResponseClassifier;
+pub(crate) use classify::{awaits_grpc_status, counted_status};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
-#[doc(hidden)]
-pub use declared_protocol::{Declared, DeclaredProtocol};
 pub(crate) use destination::CallSource;
 pub(crate) use health_paths::HealthPaths;
 pub use hedge::HedgeSettings;
-#[doc(hidden)]
-pub use histogram::Histogram;
 pub use limit::LimitSettings;
-#[doc(hidden)]
-pub use limit::{Gradient, LatencyWindow};
-#[doc(hidden)]
-pub use limiter::{Limiter, Permit};
 #[cfg(feature = "tower")]
 pub use load_shed::{LoadShed, LoadShedLayer};
 pub(crate) use mesh_access::{MeshAccess, PlaintextCall};
-pub use plan::HashKey;
+pub(crate) use plan::HashKey;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use plan::with_time_to_resolve;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
-#[doc(hidden)]
-pub use removal::{REMOVED_GRACE, Removal};
+pub(crate) use removal::REMOVED_GRACE;
 pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
 pub(crate) use served::ITSELF;
-#[doc(hidden)]
-pub use served::{ServedCall, ServedLog};
+pub(crate) use served::{ServedCall, ServedLog};
 pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
-pub use stats::{CallCounts, CallStats, CallTotals, ServiceCallStats};
+pub(crate) use stats::CallTotals;
+pub use stats::{CallCounts, CallStats, ServiceCallStats};
 pub use tcp::{ConnectSettings, Connector, ServiceStream};
 #[cfg(feature = "metrics")]
-pub use telemetry::{CALL_DURATION, RETRIES, TRIES_FAILED};
-#[doc(hidden)]
-pub use time_limits::DefaultResponseTimeout;
-pub use trace_context::{TraceContext, TraceParent};
+pub(crate) use telemetry::{CALL_DURATION, RETRIES, TRIES_FAILED};
 
 #[cfg(feature = "tower")]
 pub(crate) use self::{
@@ -129,22 +115,21 @@ pub(crate) use self::{
     transport::{Connection, SendFailure, Transport},
     upstream::Upstream,
 };
-pub use crate::compat::call::*;
-#[cfg(all(feature = "axum", feature = "metrics"))]
-pub(crate) use classify::counted_grpc_status;
-#[cfg(feature = "testing")]
-pub(crate) use classify::head_failure;
-// Only for our own programs.
-#[doc(hidden)]
-pub use self::resolved_rules::{ResolvedRules, WatchService};
 #[doc(inline)]
 pub use crate::error::{Attempt, CallError, Reason};
 #[doc(inline)]
 pub use crate::load::Undelivered;
-#[doc(hidden)]
-pub use crate::retry::Advice;
 pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Backoff, RetryBudget, RetryPolicy, UNDELIVERED};
-#[doc(inline)]
-pub use crate::route;
-#[doc(hidden)]
-pub use crate::watch::declarations::Declarations;
+#[cfg(all(feature = "axum", feature = "metrics"))]
+pub(crate) use classify::counted_grpc_status;
+#[cfg(feature = "testing")]
+pub(crate) use classify::head_failure;
+
+/// The registry's rules for calls: routers, splitters and resolvers. See [`route::guide`].
+pub mod route {
+    #[doc = page!("docs/rules.md")]
+    pub mod guide {}
+
+    pub use crate::route::{CallView, RuleError, SourceAddress};
+}
+pub(crate) use crate::watch::declarations::Declarations;

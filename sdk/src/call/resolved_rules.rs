@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use callboard_proto::config_entry::Algorithm;
 use callboard_proto::spill::{self, Capacity, Spill};
 use parking_lot::Mutex;
 
@@ -16,7 +17,7 @@ use crate::balance::{
 };
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::route::{Action, Algorithm, CallView, Chosen, Rules, Subset, Target, Visitor};
+use crate::route::{Action, CallView, Chosen, Rules, Subset, Target, Visitor};
 use crate::watch::Watch;
 
 /// Watches a service by name.

@@ -152,9 +152,8 @@ impl<B: RequestBody> ResponseBody<B> {
     }
 
     /// Begins to follow the endpoint, for an upgraded connection.
-    #[doc(hidden)]
     #[must_use]
-    pub fn watch_server(&self) -> ServerWatch {
+    pub(crate) fn watch_server(&self) -> ServerWatch {
         ServerWatch::new(Arc::clone(&self.0.0.server.member))
     }
 }

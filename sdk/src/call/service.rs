@@ -153,9 +153,8 @@ impl<B: RequestBody> HttpService<B> {
     }
 
     /// Returns the protocol that the instances declare to which calls go now.
-    #[doc(hidden)]
     #[must_use]
-    pub fn declared(&self, protocol: &DeclaredProtocol) -> Declared {
+    pub(crate) fn declared(&self, protocol: &DeclaredProtocol) -> Declared {
         protocol.of(&self.shared.destination)
     }
 
@@ -204,12 +203,6 @@ impl<B: RequestBody> HttpService<B> {
         self.shared.destination.targets()
     }
 
-    /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
-    #[doc(hidden)]
-    pub fn visit_active(&self, visit: impl FnMut(&Balancer)) {
-        self.shared.destination.visit_active(visit);
-    }
-
     /// Returns a connector for other protocols with the same rules, settings, retry budget and
     /// counters.
     #[must_use]
@@ -222,8 +215,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Closes the idle connections to endpoints that the registry no longer lists, and to services
     /// that rules no longer lead to.
-    #[doc(hidden)]
-    pub fn close_stale_connections(&self) {
+    pub(crate) fn close_stale_connections(&self) {
         close_removed(&self.shared.upstream, self.balancer());
 
         let targets = self.targets();
@@ -240,8 +232,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Returns the connection pool, to count or close connections.
     #[must_use]
-    #[doc(hidden)]
-    pub fn pool(&self) -> &Pool<EndpointKey, B> {
+    pub(crate) fn pool(&self) -> &Pool<EndpointKey, B> {
         &self.shared.upstream.pool
     }
 
@@ -253,8 +244,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Returns the concurrency limit, if the settings enable it.
     #[must_use]
-    #[doc(hidden)]
-    pub fn limiter(&self) -> Option<&Limiter> {
+    pub(crate) fn limiter(&self) -> Option<&Limiter> {
         self.shared.upstream.limiter.as_ref()
     }
 
@@ -347,8 +337,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Sends a request as [`Self::send_hashed`], and reports the endpoint of each attempt when it
     /// begins.
-    #[doc(hidden)]
-    pub fn send_observed(
+    pub(crate) fn send_observed(
         &self,
         request: Request<B>,
         hash: Option<u64>,

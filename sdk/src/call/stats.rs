@@ -31,7 +31,6 @@ pub struct CallStats {
 
 /// The totals that a traffic summary needs in addition to the counters of endpoints, each since the
 /// start.
-#[doc(hidden)]
 pub trait CallTotals: Send + Sync {
     /// Returns the number of calls that found no endpoint, or none below its limits.
     fn without_endpoint(&self) -> u64;

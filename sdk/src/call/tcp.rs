@@ -114,9 +114,8 @@ impl Connector {
     }
 
     /// As [`Self::targets`]; none while the rules are unknown.
-    #[doc(hidden)]
     #[must_use]
-    pub fn known_targets(&self) -> Option<Vec<TargetView>> {
+    pub(crate) fn known_targets(&self) -> Option<Vec<TargetView>> {
         self.destination.known_targets()
     }
 
@@ -166,8 +165,7 @@ impl Connector {
     /// Opens a connection for the client at `source`, and runs `handshake` on it, which gets the
     /// deadline of the call. If the handshake fails, another endpoint is tried, so it must send
     /// none of the client's bytes. The caller records the outcome with the guard.
-    #[doc(hidden)]
-    pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
+    pub(crate) async fn connect_with<T, F: Future<Output = io::Result<T>>>(
         &self,
         request: &PickRequest<'_>,
         source: Option<IpAddr>,

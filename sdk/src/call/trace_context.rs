@@ -138,7 +138,7 @@ impl fmt::Display for TraceParent {
 /// The headers `traceparent` and `tracestate` of the request that a task serves. Its calls pass
 /// them on.
 #[derive(Debug, Clone, Default)]
-pub struct TraceContext {
+pub(crate) struct TraceContext {
     parent: Option<HeaderValue>,
     state: Vec<HeaderValue>,
 }
@@ -150,7 +150,7 @@ tokio::task_local! {
 impl TraceContext {
     /// Reads the context of a request. It is empty without a valid `traceparent`.
     #[must_use]
-    pub fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
         if TraceParent::of(headers).is_none() {
             return Self::default();
         }
@@ -162,12 +162,12 @@ impl TraceContext {
 
     /// Returns the context of the current task; an empty one outside of a handler.
     #[must_use]
-    pub fn current() -> Self {
+    pub(crate) fn current() -> Self {
         INHERITED.try_with(Self::clone).unwrap_or_default()
     }
 
     /// Runs a future whose calls inherit this context. Tasks that it spawns do not.
-    pub async fn scope<F: Future>(self, work: F) -> F::Output {
+    pub(crate) async fn scope<F: Future>(self, work: F) -> F::Output {
         INHERITED.scope(self, work).await
     }
 

@@ -14,7 +14,7 @@ type Roots = Arc<[CertificateDer<'static>]>;
 
 /// Returns the present CAs and certificate. The CAs are a new allocation whenever either has
 /// changed.
-pub(super) type Source = Box<dyn Fn() -> (Roots, Arc<dyn ResolvesClientCert>) + Send + Sync>;
+pub type Source = Box<dyn Fn() -> (Roots, Arc<dyn ResolvesClientCert>) + Send + Sync>;
 
 /// The source, and the settings that were last built from it.
 pub(crate) struct AgentTls {

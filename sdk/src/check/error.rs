@@ -72,7 +72,8 @@ impl ProbeError {
 }
 
 /// Formats an I/O error as a lower-case phrase, without the system's error number.
-pub(crate) fn describe_io(error: &io::Error) -> String {
+#[must_use]
+pub fn describe_io(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error ").next().unwrap_or_default();
     let mut chars = text.chars();

@@ -11,11 +11,11 @@ use callboard_proto::CheckStatus;
 use callboard_proto::definition::{Figures, Limit, Limits};
 
 /// Maximum window size in runs; larger ones are reduced to it.
-pub const WINDOW_MAX: u32 = 1000;
+pub(super) const WINDOW_MAX: u32 = 1000;
 
 /// The latest latencies of a check.
 #[derive(Debug, Clone)]
-pub struct Window {
+pub(super) struct Window {
     last: VecDeque<f64>,
     size: usize,
 }
@@ -23,7 +23,7 @@ pub struct Window {
 impl Window {
     /// Builds an empty window over the given number of runs, 1 to [`WINDOW_MAX`].
     #[must_use]
-    pub fn new(runs: u32) -> Window {
+    pub(super) fn new(runs: u32) -> Window {
         Window {
             last: VecDeque::new(),
             size: runs.clamp(1, WINDOW_MAX) as usize,
@@ -31,7 +31,7 @@ impl Window {
     }
 
     /// Adds the latency of a run in seconds, and drops the oldest one when the window is full.
-    pub fn push(&mut self, latency: f64) {
+    pub(super) fn push(&mut self, latency: f64) {
         if self.last.len() == self.size {
             self.last.pop_front();
         }
@@ -41,7 +41,7 @@ impl Window {
     /// Returns the percentile by nearest rank: the smallest latency that at least `percentile` % of
     /// the runs did not exceed; none without a run.
     #[must_use]
-    pub fn percentile(&self, percentile: f64) -> Option<f64> {
+    pub(super) fn percentile(&self, percentile: f64) -> Option<f64> {
         let runs = self.last.len();
         if runs == 0 {
             return None;

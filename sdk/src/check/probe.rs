@@ -15,7 +15,6 @@ use callboard_proto::duration::GoDuration;
 use tokio::time::{Instant, timeout_at};
 
 use super::agent_tls::{AgentTls, Source};
-use super::closure::Closure;
 use super::dial::Network;
 use super::error::ProbeError;
 use super::output::clip;
@@ -35,8 +34,6 @@ type Running<'a> = Pin<Box<dyn Future<Output = Result<ProbeResponse, ProbeError>
 #[derive(Debug, Clone, Default)]
 pub struct Context {
     network: Network,
-    /// The environment variables that scripts do not get.
-    hidden: &'static [&'static str],
 }
 
 impl Context {
@@ -53,24 +50,17 @@ impl Context {
             tls: Arc::new(TlsClients::trusting(roots)),
             ..Network::default()
         };
-        Context {
-            network,
-            hidden: &[],
-        }
+        Context { network }
     }
 
     /// Also trusts the CAs of a control node, and presents its certificate.
-    #[doc(hidden)]
     #[must_use]
-    pub fn with_agent_tls(source: Source) -> Context {
+    pub(crate) fn with_agent_tls(source: Source) -> Context {
         let network = Network {
             agent_tls: Some(Arc::new(AgentTls::new(source))),
             ..Network::default()
         };
-        Context {
-            network,
-            hidden: &[],
-        }
+        Context { network }
     }
 
     /// Connects HTTP, TCP, gRPC and HTTP/2 checks without TLS to a Unix socket, whatever address
@@ -79,13 +69,6 @@ impl Context {
     #[must_use]
     pub fn unix_socket(mut self, path: &std::path::Path) -> Context {
         self.network.socket = Some(path.into());
-        self
-    }
-
-    /// Removes variables from the environment of scripts, for example tokens of this process.
-    #[must_use]
-    pub fn without_variables(mut self, names: &'static [&'static str]) -> Context {
-        self.hidden = names;
         self
     }
 }
@@ -97,6 +80,8 @@ pub struct Report {
     pub status: CheckStatus,
     /// The output.
     pub output: String,
+    /// Why the run has failed.
+    pub cause: Cause,
     /// The time until the response; none without a response.
     pub latency: Option<Duration>,
 }
@@ -111,23 +96,13 @@ pub fn timeout(definition: &CheckDefinition) -> Duration {
     }
 }
 
-/// Runs a check once, within its timeout. Dropping the future cancels the run; a script is killed
-/// with its process group.
+/// Runs a check over the network once, within its timeout. Dropping the future cancels the run.
 ///
-/// TTL and alias checks are not run; their report is critical and says so.
+/// Script, TTL and alias checks are not run; their report is critical and says so.
 pub async fn probe(definition: &CheckDefinition, context: &Context) -> Report {
-    let (report, _cause) = probe_with_cause(definition, context).await;
-    report
-}
-
-/// As [`probe`], and also returns why the run has failed.
-pub async fn probe_with_cause(definition: &CheckDefinition, context: &Context) -> (Report, Cause) {
     let started = Instant::now();
-    report(
-        start(definition, context, started).await,
-        started,
-        definition.output_max,
-    )
+    let result = start(definition, context, started).await;
+    report(result, started, definition.output_max)
 }
 
 /// The future is boxed, so that the tasks of idle checks stay small and the probes are compiled
@@ -139,49 +114,24 @@ fn start<'a>(
 ) -> Running<'a> {
     let limit = timeout(definition);
     let max = definition.output_max;
-    match &definition.probe {
-        Probe::Script { args } => Box::pin(script(args, context.hidden, max, limit)),
-        other => Box::pin(run(other, context, max, started + limit, limit)),
-    }
-}
-
-/// Runs a function once, with the timeout and output limit of a definition.
-pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> (Report, Cause) {
-    let started = Instant::now();
-    let limit = timeout(definition);
-    let result = match timeout_at(started + limit, closure.run()).await {
-        Ok((status, output)) => Ok(ProbeResponse::new(
-            status,
-            clip(output, definition.output_max),
-        )),
-        Err(_elapsed) => Err(timed_out(limit)),
-    };
-    report(result, started, definition.output_max)
+    Box::pin(run(&definition.probe, context, max, started + limit, limit))
 }
 
 /// Converts the result of a run. An error is critical, and its text is cut at `max` bytes.
-fn report(
-    result: Result<ProbeResponse, ProbeError>,
-    started: Instant,
-    max: usize,
-) -> (Report, Cause) {
+fn report(result: Result<ProbeResponse, ProbeError>, started: Instant, max: usize) -> Report {
     match result {
-        Ok(response) => {
-            let report = Report {
-                status: response.status,
-                output: response.output,
-                latency: response.received.then(|| started.elapsed()),
-            };
-            (report, Cause::Other)
-        }
-        Err(error) => {
-            let report = Report {
-                status: CheckStatus::Critical,
-                output: clip(error.text, max),
-                latency: None,
-            };
-            (report, error.cause)
-        }
+        Ok(response) => Report {
+            status: response.status,
+            output: response.output,
+            cause: Cause::Other,
+            latency: response.received.then(|| started.elapsed()),
+        },
+        Err(error) => Report {
+            status: CheckStatus::Critical,
+            output: clip(error.text, max),
+            cause: error.cause,
+            latency: None,
+        },
     }
 }
 
@@ -234,8 +184,8 @@ async fn run(
                 .await
                 .map_err(|_elapsed| timed_out(limit).during(h2ping::FAILED))?
         }
-        // `start` runs scripts itself and never passes one here. TTL and alias checks have nothing
-        // to run: their status is set from outside.
+        // Only control nodes start programs. TTL and alias checks have nothing to run: their status
+        // is set from outside.
         Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError::new(
             format!("a {} check cannot be run", probe.kind()),
         )),
@@ -244,26 +194,4 @@ async fn run(
 
 fn timed_out(limit: Duration) -> ProbeError {
     ProbeError::timed_out(format!("timed out after {}", GoDuration::from(limit)))
-}
-
-#[cfg(unix)]
-async fn script(
-    args: &[callboard_proto::text::Text],
-    hidden: &[&str],
-    max: usize,
-    limit: Duration,
-) -> Result<ProbeResponse, ProbeError> {
-    super::script::run(args, hidden, max, limit).await
-}
-
-#[cfg(not(unix))]
-async fn script(
-    _: &[callboard_proto::text::Text],
-    _: &[&str],
-    _: usize,
-    _: Duration,
-) -> Result<ProbeResponse, ProbeError> {
-    Err(ProbeError::new(
-        "script checks are not supported on Windows",
-    ))
 }

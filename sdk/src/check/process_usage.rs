@@ -8,7 +8,7 @@ use crate::system::process::{ProcessError, Reading, listener, read};
 
 /// Resident memory, and the CPU usage since the previous reading.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Usage {
+pub(super) struct Usage {
     /// In bytes.
     pub memory: f64,
     /// In cores; none at the first reading.
@@ -17,7 +17,7 @@ pub struct Usage {
 
 /// Reads one process repeatedly.
 #[derive(Debug)]
-pub struct ProcessMonitor {
+pub(super) struct ProcessMonitor {
     pid: Option<u32>,
     port: Option<u16>,
     last: Option<Sample>,
@@ -50,7 +50,7 @@ impl Sample {
 impl ProcessMonitor {
     /// Monitors the given process, or else the one that listens on the port.
     #[must_use]
-    pub fn new(pid: Option<u32>, port: Option<u16>) -> ProcessMonitor {
+    pub(super) fn new(pid: Option<u32>, port: Option<u16>) -> ProcessMonitor {
         ProcessMonitor {
             pid,
             port,
@@ -63,7 +63,7 @@ impl ProcessMonitor {
     ///
     /// # Errors
     /// When the process does not exist or cannot be read. The next reading searches for it again.
-    pub fn read(&mut self, now: Instant) -> Result<Usage, ProcessError> {
+    pub(super) fn read(&mut self, now: Instant) -> Result<Usage, ProcessError> {
         let last = self.last.take();
 
         // Another start time means that the PID has been reused by another process.

@@ -5,18 +5,18 @@
 //! result. Runs of one check never overlap: the interval starts at the end of a run. Used by
 //! control nodes, sidecars and applications, which receive the results in a sink.
 
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use callboard_proto::CheckStatus;
 use callboard_proto::condition::Cause;
-use callboard_proto::definition::{CheckDefinition, Figures};
+use callboard_proto::definition::{CheckDefinition, Figures, Probe};
 use callboard_proto::text::Text;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::closure::Closure;
 use super::limits::Quality;
-use super::probe::{Context, Report, call, probe_with_cause};
+use super::probe::{Context, Report, probe};
 use super::process_usage::{ProcessMonitor, Usage};
 use super::schedule::{Debounce, Step, first_delay, pause};
 use crate::system::process::ProcessError;
@@ -39,6 +39,8 @@ pub struct CheckResult {
     pub status: CheckStatus,
     /// The output of the run that led to this status.
     pub output: Text,
+    /// Why that run has failed.
+    pub cause: Cause,
     /// The change since the previous result.
     pub news: News,
     /// The time until the response of this run; none without a response.
@@ -50,14 +52,15 @@ pub struct CheckResult {
 #[error("a {0} check is not run")]
 pub struct NotRun(pub &'static str);
 
-#[derive(Debug)]
+/// Runs a check once, within its timeout.
+type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Report> + Send>> + Send + Sync;
+
 enum Work {
     Probe(Context),
-    Closure(Closure),
+    Function(Box<Run>),
 }
 
 /// A check that is ready to run.
-#[derive(Debug)]
 pub struct Runner {
     definition: CheckDefinition,
     work: Work,
@@ -74,25 +77,31 @@ impl Runner {
     /// Builds a runner from a check's definition and its current status.
     ///
     /// # Errors
-    /// For TTL and alias checks, which are not run.
+    /// For script, TTL and alias checks, which have no probe.
     pub fn new(
         definition: CheckDefinition,
         context: Context,
         status: CheckStatus,
     ) -> Result<Runner, NotRun> {
         let check_type = definition.probe.check_type();
-        if !check_type.is_periodic() {
+        if !check_type.is_periodic() || matches!(definition.probe, Probe::Script { .. }) {
             return Err(NotRun(check_type.name()));
         }
         Ok(Runner::of(definition, Work::Probe(context), status))
     }
 
-    /// Builds a runner for a function of the application. The definition provides interval,
-    /// timeout, thresholds and limits; its probe, usually a TTL, is only what the registry
-    /// shows.
-    #[must_use]
-    pub fn closure(definition: CheckDefinition, closure: Closure, status: CheckStatus) -> Runner {
-        Runner::of(definition, Work::Closure(closure), status)
+    /// Builds a runner that calls `run` in place of a probe, as a control node does for a script.
+    /// `run` applies the timeout and the output limit itself.
+    pub fn of_function<R>(
+        definition: CheckDefinition,
+        run: impl Fn() -> R + Send + Sync + 'static,
+        status: CheckStatus,
+    ) -> Runner
+    where
+        R: Future<Output = Report> + Send + 'static,
+    {
+        let work = Work::Function(Box::new(move || Box::pin(run())));
+        Runner::of(definition, work, status)
     }
 
     fn of(definition: CheckDefinition, work: Work, status: CheckStatus) -> Runner {
@@ -148,18 +157,8 @@ impl Runner {
 
     /// Runs the check until `end`, and passes a result to `sink` after each run, even if nothing
     /// changed, because it can serve as a heartbeat. `sink` must not block. A run in progress
-    /// at `end` is cancelled, and its script killed.
-    pub async fn run(self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
-        self.run_with_causes(|result, _cause| sink(result), end)
-            .await;
-    }
-
-    /// As [`Self::run`], and passes with each result why the check fails.
-    pub async fn run_with_causes(
-        mut self,
-        mut sink: impl FnMut(CheckResult, Cause),
-        end: CancellationToken,
-    ) {
+    /// at `end` is cancelled.
+    pub async fn run(mut self, mut sink: impl FnMut(CheckResult), end: CancellationToken) {
         let mut wait = first_delay(self.definition.interval, fastrand::f64());
         loop {
             let step = async {
@@ -171,20 +170,21 @@ impl Runner {
                 () = end.cancelled() => return,
                 result = step => result,
             };
-            sink(result, self.cause);
+            sink(result);
             wait = pause(self.definition.interval);
         }
     }
 
     /// Runs the check once, and applies the limits and then the thresholds to its result.
     async fn once(&mut self) -> CheckResult {
-        let (report, cause) = match &self.work {
-            Work::Probe(context) => probe_with_cause(&self.definition, context).await,
-            Work::Closure(closure) => call(&self.definition, closure).await,
+        let report = match &self.work {
+            Work::Probe(context) => probe(&self.definition, context).await,
+            Work::Function(run) => run().await,
         };
         let Report {
             status,
             output,
+            cause,
             latency,
         } = report;
 
@@ -205,6 +205,7 @@ impl Runner {
             news,
             status: self.status,
             output: self.output.clone(),
+            cause: self.cause,
             latency,
         }
     }

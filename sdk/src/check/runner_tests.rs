@@ -2,7 +2,7 @@
 //! tokio's paused clock, which advances to the next timer when all tasks wait.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use CheckStatus::{Critical, Passing, Warning};
 use callboard_proto::definition::{LatencyLimit, Limit, Limits, Probe, Thresholds};
@@ -29,17 +29,26 @@ fn fine() -> (CheckStatus, String) {
     (Passing, String::new())
 }
 
+fn report((status, output): (CheckStatus, String), latency: Duration) -> Report {
+    Report {
+        status,
+        output,
+        cause: Cause::Other,
+        latency: Some(latency),
+    }
+}
+
 /// Returns each of these results in turn, and then never again.
-fn script(answers: impl IntoIterator<Item = (CheckStatus, String)>) -> Closure {
-    let answers = Arc::new(Mutex::new(answers.into_iter().collect::<VecDeque<_>>()));
-    Closure::graded(move || {
+fn script(answers: impl IntoIterator<Item = (CheckStatus, String)>) -> Box<Run> {
+    let answers = Mutex::new(answers.into_iter().collect::<VecDeque<_>>());
+    Box::new(move || {
         let next = answers.lock().unwrap().pop_front();
-        async move {
+        Box::pin(async move {
             match next {
-                Some(answer) => answer,
+                Some(answer) => report(answer, Duration::ZERO),
                 None => std::future::pending().await,
             }
-        }
+        })
     })
 }
 
@@ -62,7 +71,7 @@ async fn results(runner: Runner, count: usize) -> Vec<(CheckResult, tokio::time:
 async fn a_check_runs_at_once_and_then_at_its_interval() {
     let start = tokio::time::Instant::now();
     let heard = results(
-        Runner::closure(definition(), script(vec![fine(); 4]), Critical),
+        Runner::of_function(definition(), script(vec![fine(); 4]), Critical),
         4,
     )
     .await;
@@ -91,7 +100,11 @@ async fn a_check_of_one_second_has_run_soon_after_its_registration() {
             interval: Duration::from_secs(1),
             ..definition()
         };
-        let heard = results(Runner::closure(every_second, script([fine()]), Critical), 1).await;
+        let heard = results(
+            Runner::of_function(every_second, script([fine()]), Critical),
+            1,
+        )
+        .await;
         assert!(heard[0].1 - start <= Duration::from_millis(501));
     }
 }
@@ -113,7 +126,7 @@ async fn a_status_changes_after_results_in_a_row() {
         fine(),
         fine(),
     ];
-    let runner = Runner::closure(
+    let runner = Runner::of_function(
         CheckDefinition {
             thresholds,
             ..definition()
@@ -139,14 +152,6 @@ async fn a_status_changes_after_results_in_a_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_that_never_ends_is_timed_out() {
-    let heard = results(Runner::closure(definition(), script([]), Passing), 2).await;
-    assert_eq!(heard[0].0.status, Critical);
-    assert_eq!(&*heard[0].0.output, "timed out after 10s");
-    assert_eq!(heard[0].0.latency, None);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_slow_check_is_worsened_by_its_limit() {
     let limit = Limit {
         warning: Some(0.5),
@@ -161,11 +166,8 @@ async fn a_slow_check_is_worsened_by_its_limit() {
         latency,
         ..Limits::default()
     };
-    let slow = Closure::new(|| async {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        Ok::<(), String>(())
-    });
-    let runner = Runner::closure(
+    let slow = || async { report(fine(), Duration::from_secs(2)) };
+    let runner = Runner::of_function(
         CheckDefinition {
             limits,
             ..definition()
@@ -209,7 +211,7 @@ async fn reported_figures_count_at_the_next_run() {
         memory: Some(1.0),
         ..Figures::default()
     });
-    let runner = Runner::closure(
+    let runner = Runner::of_function(
         CheckDefinition {
             limits,
             ..definition()
@@ -249,7 +251,8 @@ async fn the_memory_of_the_listener_is_limited() {
         limits,
         ..definition()
     };
-    let mut here = Runner::closure(definition.clone(), script([fine()]), Passing).with_port(port);
+    let mut here =
+        Runner::of_function(definition.clone(), script([fine()]), Passing).with_port(port);
     let result = here.once().await;
     assert_eq!(result.status, Warning);
     assert!(
@@ -257,7 +260,7 @@ async fn the_memory_of_the_listener_is_limited() {
         "{}",
         result.output
     );
-    let result = Runner::closure(definition, script([fine()]), Passing)
+    let result = Runner::of_function(definition, script([fine()]), Passing)
         .once()
         .await;
     let expected = "memory and CPU are unknown: neither a process nor a port is configured";
@@ -276,9 +279,9 @@ async fn a_thousand_checks_run_in_one_thread() {
     let end = CancellationToken::new();
     let tasks: Vec<_> = (0..1000)
         .map(|check: usize| {
-            let runner = Runner::closure(
+            let runner = Runner::of_function(
                 definition(),
-                Closure::new(|| async { Ok::<(), String>(()) }),
+                || async { report(fine(), Duration::ZERO) },
                 Critical,
             );
             let sink = sink.clone();

@@ -1,13 +1,12 @@
 //! When a check runs, and when a result changes its status.
 //!
-//! Decides the delay before the first run, the interval, how many results in a row change a status,
-//! and when a critical instance is deregistered. Pure: random numbers and times are arguments. Used
-//! by the runner and the control node.
+//! Decides the delay before the first run, the interval, and how many results in a row change a
+//! status. Pure: random numbers are arguments.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use callboard_proto::CheckStatus;
-use callboard_proto::definition::{INTERVAL_MIN, REAP_AFTER_MIN, Thresholds};
+use callboard_proto::definition::{INTERVAL_MIN, Thresholds};
 
 /// The maximum first delay of a check with the shortest interval. It must have run within 1.5 s of
 /// its registration, which leaves a second for the run.
@@ -18,7 +17,7 @@ const FIRST_DELAY_OF_SHORTEST: Duration = Duration::from_millis(500);
 ///
 /// `random` is a uniform random number in `[0, 1)`; other values are clamped.
 #[must_use]
-pub fn first_delay(interval: Duration, random: f64) -> Duration {
+pub(super) fn first_delay(interval: Duration, random: f64) -> Duration {
     let interval = interval.max(INTERVAL_MIN);
     let spread = if interval == INTERVAL_MIN {
         FIRST_DELAY_OF_SHORTEST
@@ -38,13 +37,13 @@ pub fn first_delay(interval: Duration, random: f64) -> Duration {
 
 /// Returns the time from the end of one run to the start of the next.
 #[must_use]
-pub fn pause(interval: Duration) -> Duration {
+pub(super) fn pause(interval: Duration) -> Duration {
     interval.max(INTERVAL_MIN)
 }
 
 /// What a result means for the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub(super) enum Step {
     /// This is the status from now on, with the output of this result.
     Publish(CheckStatus),
     /// Too few such results in a row: status and output stay.
@@ -55,7 +54,7 @@ pub enum Step {
 ///
 /// Both counters start at their thresholds, so the first result applies immediately.
 #[derive(Debug, Clone)]
-pub struct Debounce {
+pub(super) struct Debounce {
     thresholds: Thresholds,
     successes: u32,
     failures: u32,
@@ -64,7 +63,7 @@ pub struct Debounce {
 impl Debounce {
     /// Starts counting.
     #[must_use]
-    pub fn new(thresholds: Thresholds) -> Debounce {
+    pub(super) fn new(thresholds: Thresholds) -> Debounce {
         Debounce {
             thresholds,
             successes: thresholds.passing,
@@ -73,7 +72,7 @@ impl Debounce {
     }
 
     /// Applies one result.
-    pub fn step(&mut self, result: CheckStatus) -> Step {
+    pub(super) fn step(&mut self, result: CheckStatus) -> Step {
         match result {
             // A warning counts as a success: the instance has responded.
             CheckStatus::Passing | CheckStatus::Warning => {
@@ -99,41 +98,6 @@ impl Debounce {
                 }
             }
         }
-    }
-}
-
-/// Remembers since when a check is critical, and when its instance must be deregistered.
-#[derive(Debug, Clone)]
-pub struct Reap {
-    after: Duration,
-    critical_since: Option<Instant>,
-}
-
-impl Reap {
-    /// Starts with the status at `now`. Times below a minute are raised to a minute.
-    #[must_use]
-    pub fn new(after: Duration, status: CheckStatus, now: Instant) -> Reap {
-        let mut reap = Reap {
-            after: after.max(REAP_AFTER_MIN),
-            critical_since: None,
-        };
-        reap.note(status, now);
-        reap
-    }
-
-    /// Records the status at `now`; only a change starts or stops the time.
-    pub fn note(&mut self, status: CheckStatus, now: Instant) {
-        match status {
-            CheckStatus::Critical => self.critical_since = self.critical_since.or(Some(now)),
-            CheckStatus::Passing | CheckStatus::Warning => self.critical_since = None,
-        }
-    }
-
-    /// Returns whether the check has been critical for longer than the limit.
-    #[must_use]
-    pub fn is_due(&self, now: Instant) -> bool {
-        self.critical_since
-            .is_some_and(|since| now.saturating_duration_since(since) > self.after)
     }
 }
 
@@ -199,28 +163,6 @@ mod tests {
             };
             assert_eq!(steps(thresholds, &results), results.map(Step::Publish));
         }
-    }
-
-    #[test]
-    fn an_instance_is_reaped_when_it_stays_critical() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let mut reap = Reap::new(Duration::from_secs(10), Critical, start);
-        assert!(
-            !reap.is_due(at(60)),
-            "ten seconds are raised to a minute, and a minute is not longer than it"
-        );
-        assert!(reap.is_due(at(61)));
-        reap.note(Critical, at(50));
-        assert!(
-            reap.is_due(at(61)),
-            "a second critical result does not restart the time"
-        );
-        reap.note(Warning, at(62));
-        assert!(!reap.is_due(at(1000)));
-        reap.note(Critical, at(1000));
-        assert!(!reap.is_due(at(1060)));
-        assert!(reap.is_due(at(1061)));
     }
 
     proptest! {

@@ -17,8 +17,7 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    #[doc(hidden)]
-    pub async fn acme_state(&self, edge: &str) -> Result<Option<StoredAcme>, Error> {
+    pub(crate) async fn acme_state(&self, edge: &str) -> Result<Option<StoredAcme>, Error> {
         let doing = "reading the certificates of the edge";
         let options = ReadOptions::default();
         let response = self.api().read_raw(&path(edge), &options).await?;
@@ -34,8 +33,7 @@ impl Client {
     ///
     /// # Errors
     /// As for every request. The request is not sent twice.
-    #[doc(hidden)]
-    pub async fn replace_acme_state(
+    pub(crate) async fn replace_acme_state(
         &self,
         edge: &str,
         state: &AcmeState,
@@ -56,8 +54,10 @@ impl Client {
     ///
     /// # Errors
     /// As [`super::KvApi::watch`].
-    #[doc(hidden)]
-    pub fn watch_acme_state(&self, edge: &str) -> Result<WatchedValue<Value<StoredAcme>>, Error> {
+    pub(crate) fn watch_acme_state(
+        &self,
+        edge: &str,
+    ) -> Result<WatchedValue<Value<StoredAcme>>, Error> {
         let registry = self.registry();
         let key = format!("acme/{edge}");
         let source = ValueSource {

@@ -190,9 +190,8 @@ impl Client {
     }
 
     /// Follows what services declare in `service-defaults`, for as long as the client lives.
-    #[doc(hidden)]
     #[must_use]
-    pub fn declarations(&self) -> Declarations {
+    pub(crate) fn declarations(&self) -> Declarations {
         self.rules().declarations()
     }
 
@@ -287,8 +286,7 @@ impl Client {
 
     /// Returns a log for the calls that an instance of `service` serves. It is in the traffic
     /// summaries for as long as it exists. Requests for the `health_paths` are no calls.
-    #[doc(hidden)]
-    pub fn served_log<'a>(
+    pub(crate) fn served_log<'a>(
         &self,
         service: &str,
         health_paths: impl IntoIterator<Item = &'a str>,
@@ -318,29 +316,25 @@ impl Client {
 
     /// Includes counters of the calls to a service in the traffic summaries, for as long as they
     /// exist.
-    #[doc(hidden)]
-    pub fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
+    pub(crate) fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
         self.base.traffic.add(service, totals);
     }
 
     /// Tells the registry the state of an edge with each traffic summary from now on.
-    #[doc(hidden)]
-    pub fn report_edge(&self, state: callboard_proto::api::traffic::EdgeState) {
+    pub(crate) fn report_edge(&self, state: callboard_proto::api::traffic::EdgeState) {
         self.base.traffic.set_edge(state);
         self.ensure_summaries();
     }
 
     /// Reports even without calls from now on, so that the registry misses this process if it ends
     /// without [`Self::report_exit`].
-    #[doc(hidden)]
-    pub fn report_presence(&self) {
+    pub(crate) fn report_presence(&self) {
         self.base.traffic.set_life(|life| life.watched = true);
         self.ensure_summaries();
     }
 
     /// Names the instance that [`Self::report_exit`] is about.
-    #[doc(hidden)]
-    pub fn report_instance(&self, registered: &crate::registration::Registered) {
+    pub(crate) fn report_instance(&self, registered: &crate::registration::Registered) {
         self.base
             .traffic
             .owner
@@ -348,8 +342,7 @@ impl Client {
     }
 
     /// Says in the last summary how this process or its application has ended.
-    #[doc(hidden)]
-    pub fn report_exit(&self, exit: callboard_proto::api::traffic::ProcessExit) {
+    pub(crate) fn report_exit(&self, exit: callboard_proto::api::traffic::ProcessExit) {
         self.base.traffic.set_life(|life| life.exit = Some(exit));
         self.ensure_summaries();
     }
@@ -358,8 +351,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`ClientBuilder::build`].
-    #[doc(hidden)]
-    pub fn with_servers(&self, servers: Vec<String>) -> Result<Client, Error> {
+    pub(crate) fn with_servers(&self, servers: Vec<String>) -> Result<Client, Error> {
         ClientBuilder {
             servers,
             ..self.base.config.clone()

@@ -6,7 +6,7 @@
 
 // The documentation of `Client` lists its methods in the order of these modules: the everyday ones
 // first.
-mod handle;
+pub(crate) mod handle;
 
 mod register;
 mod service;
@@ -34,7 +34,7 @@ mod raw;
 mod session;
 mod stats;
 mod status;
-mod traffic;
+pub(crate) mod traffic;
 mod typed;
 mod watched_services;
 
@@ -42,18 +42,13 @@ pub use agent::AgentApi;
 pub use catalog::CatalogApi;
 pub use config_entry::ConfigEntryApi;
 pub use event::{EventApi, EventFilter};
-pub use handle::Client;
+pub(crate) use handle::Client;
 pub use health::HealthApi;
 pub use kv::KvApi;
 pub use raw::RawApi;
 pub use session::SessionApi;
 pub use stats::ClientStats;
 pub use status::StatusApi;
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub use traffic::simulated::SimulatedReporter;
 pub use typed::Versioned;
 
-#[doc(inline)]
-pub use crate::config::{SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN, token_from_env};
 pub use crate::registry::{KvPut, KvRemove, Read};

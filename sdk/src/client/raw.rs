@@ -94,9 +94,8 @@ impl RawApi<'_> {
 
 impl Client {
     /// Returns the configured servers of the registry.
-    #[doc(hidden)]
     #[must_use]
-    pub fn servers(&self) -> &[Address] {
+    pub(crate) fn servers(&self) -> &[Address] {
         self.api().transport.servers()
     }
 
@@ -104,8 +103,7 @@ impl Client {
     ///
     /// # Errors
     /// When no complete response arrived in time.
-    #[doc(hidden)]
-    pub async fn request_as(
+    pub(crate) async fn request_as(
         &self,
         token: &str,
         method: Method,

@@ -8,7 +8,7 @@ mod delivery;
 mod limits;
 mod served;
 #[cfg(feature = "testing")]
-pub(super) mod simulated;
+pub(crate) mod simulated;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};

@@ -16,7 +16,7 @@ use crate::retry::Backoff;
 use crate::watch::MassRemovalSettings;
 
 /// The server that is used when none is configured.
-pub const SERVER_DEFAULT: &str = "http://127.0.0.1:8500";
+pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:8500";
 
 /// The file in which a Kubernetes pod finds the token of its service account.
 pub const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
@@ -414,8 +414,10 @@ impl ClientBuilder {
     /// [`std::io::Error`] when there is no connection or no handshake, or a file of the options
     /// cannot be used.
     #[cfg(feature = "tls")]
-    #[doc(hidden)]
-    pub async fn presented_certificates(&self, server: &Address) -> std::io::Result<Vec<Vec<u8>>> {
+    pub(crate) async fn presented_certificates(
+        &self,
+        server: &Address,
+    ) -> std::io::Result<Vec<Vec<u8>>> {
         let unverified = TlsOptions {
             verify: false,
             ..self.tls.clone()

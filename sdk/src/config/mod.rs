@@ -7,12 +7,8 @@
 mod builder;
 mod environment;
 
-pub use builder::{ClientBuilder, SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN};
+pub use builder::{ClientBuilder, SERVICE_ACCOUNT_TOKEN};
 pub use environment::token_from_env;
-// Internals, public for the other crates of this workspace and for programs written for earlier
-// releases.
-#[doc(hidden)]
 pub use environment::variable_in_use;
 
-#[doc(hidden)]
-pub use {crate::net::TokenFile, environment::token_source_from_env};
+pub use environment::token_source_from_env;

@@ -61,9 +61,8 @@ impl Ejection {
     /// Returns the duration in milliseconds of the `level`-th ejection in a row (levels start at
     /// 1): the base doubled per level, capped, less up to a quarter by `random`, so that
     /// clients that ejected an endpoint together do not return to it together.
-    #[doc(hidden)]
     #[must_use]
-    pub fn pause(&self, level: u32, random: u32) -> u64 {
+    pub(crate) fn pause(&self, level: u32, random: u32) -> u64 {
         backoff_ms(self.pause_base, self.pause_max, level, random)
     }
 
@@ -103,9 +102,8 @@ impl Ejection {
 
     /// Returns how long, in milliseconds, the trial request after an ejection may take before
     /// another one is allowed.
-    #[doc(hidden)]
     #[must_use]
-    pub fn trial(&self) -> u64 {
+    pub(crate) fn trial(&self) -> u64 {
         millis(self.pause_base).max(1)
     }
 }

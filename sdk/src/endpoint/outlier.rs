@@ -1,5 +1,4 @@
 //! The settings of outlier detection, which compares an endpoint with its peers (`recent_calls`).
-#![allow(deprecated, reason = "the former fields keep their defaults")]
 
 use std::time::Duration;
 
@@ -9,42 +8,6 @@ use std::time::Duration;
 pub struct Outliers {
     /// The time without an ejection that halves the next one.
     pub interval: Duration,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub endpoints_min: u32,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub rate_calls_min: u32,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub deviations: f64,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub gap_min: u32,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub share_calls_min: u32,
-    /// Has no effect.
-    #[deprecated(
-        since = "0.6.0",
-        note = "one test against chance replaces the thresholds"
-    )]
-    pub share_failed: u32,
     /// The duration of the first ejection; doubled with each further one, and halved again by each
     /// interval without one.
     pub pause_base: Duration,
@@ -56,12 +19,6 @@ impl Default for Outliers {
     fn default() -> Self {
         Self {
             interval: Duration::from_secs(10),
-            endpoints_min: 5,
-            rate_calls_min: 100,
-            deviations: 1.9,
-            gap_min: 5,
-            share_calls_min: 50,
-            share_failed: 85,
             pause_base: Duration::from_secs(5),
             pause_max: Duration::from_secs(30),
         }

@@ -84,7 +84,6 @@ pub(crate) struct CallLabel {
 
 /// Holds the live statistics of one endpoint.
 #[derive(Debug)]
-#[repr(C)] // Earlier releases promise it.
 pub struct EndpointStats {
     cell: Cell,
     key: EndpointKey,
@@ -102,9 +101,6 @@ pub struct EndpointStats {
 
 #[derive(Debug, Default)]
 struct Counts {
-    /// This and the next are reset by [`EndpointStats::take_counts`].
-    successes: AtomicU32,
-    failures: AtomicU32,
     failures_in_row: AtomicU16,
     errors: AtomicU32,
     timeouts: AtomicU32,
@@ -317,14 +313,6 @@ impl EndpointStats {
         self.load().note_report(load, now_ms);
     }
 
-    /// Takes the numbers of good and bad calls since they were last taken.
-    pub(crate) fn take_counts(&self) -> (u32, u32) {
-        (
-            self.counts.successes.swap(0, Relaxed),
-            self.counts.failures.swap(0, Relaxed),
-        )
-    }
-
     /// Reports whether the endpoint is ejected at `now_ms` of its clock, or a trial request is
     /// under way.
     #[inline]
@@ -426,7 +414,6 @@ impl EndpointStats {
     #[inline]
     pub(crate) fn record_end(&self, failure: Option<Failure>, label: &CallLabel) {
         let Some(failure) = failure else {
-            self.counts.successes.fetch_add(1, Relaxed);
             self.add_to_history(Class::Good, label);
             self.note_success();
             self.log_response(None, label);
@@ -442,11 +429,9 @@ impl EndpointStats {
             }
             let counts_as_failure = !is_intended && self.judge(failure, class, label);
             if !counts_as_failure {
-                self.counts.successes.fetch_add(1, Relaxed);
                 self.log_response(Some(failure), label);
                 return;
             }
-            self.counts.failures.fetch_add(1, Relaxed);
         }
 
         match failure {

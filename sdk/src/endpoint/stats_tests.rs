@@ -133,14 +133,12 @@ fn an_outlier_returns_only_by_a_trial_request() {
 }
 
 #[test]
-fn a_tally_is_taken_once() {
+fn a_failure_is_counted_in_spite_of_later_successes() {
     let (_clock, _shared, stats) = fresh();
     stats.record(Outcome::Failed);
     stats.record(Outcome::Success);
     stats.record(Outcome::Success);
-    assert_eq!(stats.take_counts(), (2, 1));
-    assert_eq!(stats.take_counts(), (0, 0));
-    assert_eq!(stats.failures(), 1, "the total stays");
+    assert_eq!(stats.failures(), 1);
 }
 
 #[test]

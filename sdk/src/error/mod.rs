@@ -10,9 +10,7 @@ mod sdk;
 
 pub use call::{Attempt, CallError, Reason};
 pub use cause::Cause;
-#[doc(hidden)]
 pub use cause::chain;
-#[doc(hidden)]
 #[cfg(feature = "check")]
 pub(crate) use cause::chain_with;
 pub use rejection::Rejection;

@@ -3,12 +3,9 @@
 //!
 //! It balances connections, not requests: hyper keeps a pool per host and reuses connections as
 //! long as possible. An open connection counts as one call in flight, so the least-request policy
-//! spreads connections. To balance each request use [`crate::tower::HttpService`]. For TLS, wrap
+//! spreads connections. To balance each request use [`crate::call::HttpService`]. For TLS, wrap
 //! this connector in one that adds TLS.
 
 mod connector;
 
 pub use connector::{Connector, HttpStream};
-
-#[doc(inline)]
-pub use crate::directory::Directory;

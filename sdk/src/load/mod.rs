@@ -26,9 +26,6 @@ pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
 pub use responder::Responder;
 
-// Internals, public for the other crates of this workspace and for programs written for earlier
-// releases.
-#[doc(hidden)]
 pub use self::{
     bound::{BOUND_HEADER, admits, is_refusal, read_bound},
     delivery::{mark_broken, report},
@@ -39,5 +36,4 @@ pub use self::{
 };
 
 /// The metadata key with the UDP port on which an instance responds to probes.
-#[doc(hidden)]
 pub const PROBE_META: &str = "callboard-probe";

@@ -90,9 +90,8 @@ impl LoadReporter {
     }
 
     /// Returns how many of the requests in flight are streams, which [`Self::load`] leaves out.
-    #[doc(hidden)]
     #[must_use]
-    pub fn streams(&self) -> u32 {
+    pub(crate) fn streams(&self) -> u32 {
         self.streams_at(self.shared.clock.micros())
     }
 

@@ -86,8 +86,7 @@ impl Mesh {
 
     /// As [`Self::authenticate`] for HTTP, and otherwise as [`Self::accept_with_alpn`] without a
     /// protocol.
-    #[doc(hidden)]
-    pub async fn open(
+    pub(crate) async fn open(
         &self,
         stream: TcpStream,
         is_http: bool,

@@ -9,13 +9,13 @@
 #[doc = page!("docs/intentions.md")]
 pub mod guide {}
 
-mod accept;
+pub(crate) mod accept;
 mod caller;
 mod credentials;
 mod identity;
 mod intentions;
 mod peer_verifier;
-mod plaintext;
+pub(crate) mod plaintext;
 mod prepare;
 mod rbac;
 mod refuse;
@@ -23,13 +23,10 @@ mod renewal;
 mod settings;
 mod stream;
 
-#[doc(hidden)]
-pub use accept::RefusedCaller;
 pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
 pub use identity::Mesh;
 pub use intentions::Intentions;
-#[doc(hidden)]
-pub use plaintext::Plaintext;
+pub(crate) use plaintext::Plaintext;
 pub use rbac::Refusal;
 pub use stream::MeshStream;

@@ -25,7 +25,7 @@ use crate::snapshot::Snapshot;
 /// ```
 /// use callboard::balance::{Endpoint, Policy};
 /// use callboard::watch::Catalog;
-/// use callboard::metrics::Reporter;
+/// use callboard::internal::Reporter;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
 /// let balancers = [catalog.balancer("users", Policy::default())];

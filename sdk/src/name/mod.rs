@@ -4,4 +4,5 @@ pub(crate) mod host;
 mod selector;
 
 pub use host::{Host, HostError, parse_host};
-pub use selector::{DOMAIN, Selector};
+pub(crate) use selector::DOMAIN;
+pub use selector::Selector;

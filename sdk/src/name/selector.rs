@@ -7,7 +7,7 @@ use crate::balance::{BalancerSettings, EndpointFilter};
 use crate::error::Error;
 
 /// The domain of names in the SDK, whatever the domain of the registry's DNS.
-pub const DOMAIN: &str = "consul";
+pub(crate) const DOMAIN: &str = "consul";
 
 /// The instances that a name stands for.
 #[derive(Debug)]

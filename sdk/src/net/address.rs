@@ -114,7 +114,6 @@ impl Address {
     }
 
     /// Returns the prefix of every request path: empty, or `/path`.
-    #[doc(hidden)]
     #[must_use]
     pub fn path(&self) -> &str {
         &self.path

@@ -12,7 +12,6 @@ const SCAN_MAX: usize = 12;
 
 /// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside
 /// the body.
-#[doc(hidden)]
 #[must_use]
 pub fn is_grpc(headers: &HeaderMap) -> bool {
     let Some(content_type) = find_header(headers, &CONTENT_TYPE) else {

@@ -93,7 +93,6 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     ///
     /// # Errors
     /// [`ConnectError`] when no connection can be opened; no byte of a request was sent.
-    #[doc(hidden)]
     pub async fn lease(
         &self,
         key: K,
@@ -116,7 +115,6 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     ///
     /// # Errors
     /// [`ConnectError`] when no connection can be opened; no byte of a request was sent.
-    #[doc(hidden)]
     pub async fn lease_fresh(
         &self,
         key: K,

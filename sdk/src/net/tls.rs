@@ -268,7 +268,6 @@ impl Tls {
     ///
     /// # Errors
     /// [`Error::Config`] names the text that cannot be used.
-    #[doc(hidden)]
     pub fn from_pem(
         ca: Option<&str>,
         identity: Option<&str>,

@@ -10,5 +10,3 @@ mod client_group;
 mod client_ordinal;
 
 pub(crate) use client_group::ClientGroup;
-
-pub use crate::compat::peers::*;

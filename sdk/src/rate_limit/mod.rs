@@ -1,5 +1,5 @@
-//! Limits the rate of the requests that an instance serves.
-#![doc = page!("docs/rate-limits.md")]
+//! Limits the rate of the requests that an instance serves. Applications find its types in
+//! [`crate::server::rate_limit`].
 
 mod follow;
 mod layer;
@@ -8,6 +8,4 @@ mod limits;
 
 pub use layer::{RateLimit, RateLimitLayer};
 pub use limiter::RateLimiter;
-// Public for the control node.
-#[doc(hidden)]
 pub use limits::validate;

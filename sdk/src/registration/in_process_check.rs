@@ -99,8 +99,7 @@ impl InProcessCheck {
     }
 
     /// Builds a check of an async function that knows the cause of its failure.
-    #[doc(hidden)]
-    pub fn with_cause<R>(
+    pub(crate) fn with_cause<R>(
         name: impl Into<String>,
         interval: Duration,
         run: impl Fn() -> R + Send + Sync + 'static,
@@ -133,11 +132,11 @@ impl InProcessCheck {
         })
     }
 
-    /// Builds a check from a definition as the registry uses them (HTTP, TCP, gRPC, script and so
-    /// on, with thresholds and limits), run by this process. All checks share one `context`.
+    /// Builds a check from a definition as the registry uses them (HTTP, TCP, gRPC and so on,
+    /// with thresholds and limits), run by this process. All checks share one `context`.
     ///
     /// # Errors
-    /// [`Error::Config`] when the definition is invalid, or of a kind that is not run (TTL, alias).
+    /// [`Error::Config`] when the definition is invalid, or is a script, a TTL or an alias.
     #[cfg(feature = "check")]
     pub fn defined(
         name: impl Into<String>,
@@ -192,14 +191,14 @@ impl InProcessCheck {
                 let Ok(runner) = Runner::new(*definition, context, self.initial_status) else {
                     return;
                 };
-                let sink = |result: CheckResult, cause| {
+                let sink = |result: CheckResult| {
                     report(Finding::of_probe(
                         result.status,
                         result.output.to_string(),
-                        cause,
+                        result.cause,
                     ));
                 };
-                runner.run_with_causes(sink, CancellationToken::new()).await;
+                runner.run(sink, CancellationToken::new()).await;
             }
         }
     }

@@ -8,7 +8,7 @@
 
 mod attributes;
 mod environment;
-mod finding;
+pub(crate) mod finding;
 mod grpc_messages;
 mod identity;
 mod in_flight;
@@ -16,34 +16,25 @@ mod in_process_check;
 mod observed_state;
 mod own_instance;
 mod own_row;
-mod quiet_stream;
+pub(crate) mod quiet_stream;
 mod reconcile;
 mod reconcile_plan;
 mod register;
-mod registered;
+pub(crate) mod registered;
 mod runtime_watchdog;
-mod service;
+pub(crate) mod service;
 mod service_quality;
 mod state;
 
-#[doc(hidden)]
-pub use finding::Finding;
+pub(crate) use finding::Finding;
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
 pub(crate) use own_instance::OwnInstance;
 pub(crate) use register::{RegistrationContext, register};
-pub use registered::{Drain, Drained, Registered};
-pub use service::Service;
+pub use registered::Drained;
+pub(crate) use registered::{Drain, Registered};
+pub(crate) use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, RegistrationState};
 
-// Internals, public for the other crates of this workspace and for programs written for earlier
-// releases.
-#[doc(hidden)]
-pub use self::{
-    quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams},
-    reconcile_plan::{Act, ActResult, PlanSettings, ReconcilePlan},
-    runtime_watchdog::RuntimeWatchdog,
-};
-#[doc(hidden)]
-pub use crate::compat::registration::*;
+pub(crate) use self::quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};

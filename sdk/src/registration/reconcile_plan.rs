@@ -20,7 +20,7 @@ const AUDIT_EVERY_MIN: Duration = Duration::from_secs(1);
 
 /// Settings of a [`ReconcilePlan`].
 #[derive(Debug, Clone, Copy)]
-pub struct PlanSettings {
+pub(crate) struct PlanSettings {
     /// The TTL of the heartbeat check; none without heartbeats.
     pub ttl: Option<Duration>,
     /// How often the registration is compared.
@@ -31,7 +31,7 @@ pub struct PlanSettings {
 
 /// The next action of a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Act {
+pub(crate) enum Act {
     /// Send the whole registration.
     Register,
     /// Send a heartbeat.
@@ -44,7 +44,7 @@ pub enum Act {
 
 /// The result of an [`Act`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ActResult {
+pub(crate) enum ActResult {
     /// The registration is correct.
     Done,
     /// The registry does not know the instance, or has other data.
@@ -55,7 +55,7 @@ pub enum ActResult {
 
 /// The state of one registration, and when each act is due.
 #[derive(Debug)]
-pub struct ReconcilePlan {
+pub(crate) struct ReconcilePlan {
     settings: PlanSettings,
     registered: bool,
     // Whether a heartbeat was accepted since the registration. If none ever is, registering again
@@ -76,7 +76,7 @@ pub struct ReconcilePlan {
 impl ReconcilePlan {
     /// Builds a plan that begins with a registration.
     #[must_use]
-    pub fn new(settings: PlanSettings, now: Instant) -> Self {
+    pub(crate) fn new(settings: PlanSettings, now: Instant) -> Self {
         Self {
             settings,
             registered: false,
@@ -93,12 +93,12 @@ impl ReconcilePlan {
 
     /// Returns whether the registry is believed to have the instance.
     #[must_use]
-    pub fn is_registered(&self) -> bool {
+    pub(crate) fn is_registered(&self) -> bool {
         self.registered
     }
 
     /// Records a change of the status, which makes a heartbeat due immediately.
-    pub fn request_heartbeat(&mut self) {
+    pub(crate) fn request_heartbeat(&mut self) {
         self.has_unsent_change = true;
     }
 
@@ -111,7 +111,7 @@ impl ReconcilePlan {
 
     /// Records that the registry may publish wrong data. The registration is compared within a
     /// second.
-    pub fn request_audit(&mut self, now: Instant) {
+    pub(crate) fn request_audit(&mut self, now: Instant) {
         let soon = self
             .audited
             .map_or(now, |then| now.max(then + AUDIT_EVERY_MIN));
@@ -122,7 +122,7 @@ impl ReconcilePlan {
     /// be compared for that reason: a control node that restarted with an older copy of its
     /// data knows the check, but may publish another address. Where every heartbeat uses a new
     /// connection this is no indication, and the periodic comparison remains.
-    pub fn audit_if_reconnected(&mut self, fresh: bool, now: Instant) -> bool {
+    pub(crate) fn audit_if_reconnected(&mut self, fresh: bool, now: Instant) -> bool {
         let has_reconnected = fresh && !self.used_new_connection;
         self.used_new_connection = fresh;
         if has_reconnected {
@@ -133,7 +133,7 @@ impl ReconcilePlan {
 
     /// Returns what is due.
     #[must_use]
-    pub fn next(&self, now: Instant) -> Act {
+    pub(crate) fn next(&self, now: Instant) -> Act {
         if !self.registered {
             return if now >= self.register_at {
                 Act::Register
@@ -156,7 +156,7 @@ impl ReconcilePlan {
     }
 
     /// Records that an act begins, which carries the current status.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.has_unsent_change = false;
     }
 
@@ -174,7 +174,7 @@ impl ReconcilePlan {
     /// 1. Back off if no heartbeat has succeeded since the registration. Otherwise registrations
     ///    and heartbeats could alternate without a pause.
     /// 2. Back off if the service sends no heartbeats. If it does, the next one detects a problem.
-    pub fn record_result(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
+    pub(crate) fn record_result(&mut self, act: Act, result: ActResult, now: Instant, random: u32) {
         if matches!(act, Act::Register | Act::Audit) {
             self.audited = Some(now);
         }

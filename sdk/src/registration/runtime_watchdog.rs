@@ -24,7 +24,7 @@ const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
 
 /// The task that was spawned and has not run yet.
 #[derive(Debug, Clone, Copy)]
-pub struct RuntimeWatchdog {
+pub(crate) struct RuntimeWatchdog {
     limit: Duration,
     spawned: Option<Instant>,
 }
@@ -32,7 +32,7 @@ pub struct RuntimeWatchdog {
 impl RuntimeWatchdog {
     /// Builds a watchdog for which a runtime is stuck after this time.
     #[must_use]
-    pub fn new(limit: Duration) -> Self {
+    pub(crate) fn new(limit: Duration) -> Self {
         Self {
             limit: limit.clamp(EVERY_MIN, NEVER),
             spawned: None,
@@ -40,31 +40,31 @@ impl RuntimeWatchdog {
     }
 
     /// Records that a task was spawned.
-    pub fn ask(&mut self, now: Instant) {
+    pub(crate) fn ask(&mut self, now: Instant) {
         self.spawned.get_or_insert(now);
     }
 
     /// Records that the task ran.
-    pub fn answered(&mut self) {
+    pub(crate) fn answered(&mut self) {
         self.spawned = None;
     }
 
     /// Returns since when the runtime has been stuck, if it is.
     #[must_use]
-    pub fn stuck_since(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn stuck_since(&self, now: Instant) -> Option<Instant> {
         self.spawned
             .filter(|spawned| now.saturating_duration_since(*spawned) >= self.limit)
     }
 
     /// Returns when the runtime counts as stuck unless the task runs.
     #[must_use]
-    pub fn stuck_at(&self) -> Option<Instant> {
+    pub(crate) fn stuck_at(&self) -> Option<Instant> {
         self.spawned.map(|spawned| spawned + self.limit)
     }
 
     /// Returns the interval between two tasks: a quarter of the limit, at most a second.
     #[must_use]
-    pub fn every(&self) -> Duration {
+    pub(crate) fn every(&self) -> Duration {
         (self.limit / 4).clamp(EVERY_MIN, EVERY_MAX)
     }
 }

@@ -17,7 +17,7 @@ use super::in_process_check::InProcessCheck;
 /// An instance to be registered.
 ///
 /// ```
-/// use callboard::registration::Service;
+/// use callboard::Service;
 /// use std::time::Duration;
 ///
 /// let service = Service::new("web")
@@ -202,8 +202,7 @@ impl Service {
 
     /// Adds a metadata pair, unless the key is set or the pairs that a registration adds would lose
     /// their room.
-    #[doc(hidden)]
-    pub fn default_meta(mut self, key: &str, value: &str) -> Self {
+    pub(crate) fn default_meta(mut self, key: &str, value: &str) -> Self {
         if self.request.meta.len() + META_RESERVED < META_MAX {
             self.request
                 .meta

@@ -42,4 +42,4 @@ pub(crate) use line_stream::{LineStream, QueryResponse};
 pub(crate) use own_clock::{host_name, wrong_clock};
 pub(crate) use presence::{HeldPresence, Presence, PresenceId};
 pub use streamed_response::StreamedResponse;
-pub use transport::{Transport, TransportSettings};
+pub(crate) use transport::{Transport, TransportSettings};

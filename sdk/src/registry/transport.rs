@@ -34,7 +34,7 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// Settings of a [`Transport`].
 #[derive(Debug, Clone)]
-pub struct TransportSettings {
+pub(crate) struct TransportSettings {
     /// The servers, in the order in which they are tried until their latencies are known.
     pub servers: Vec<Address>,
     /// The ACL token.
@@ -73,7 +73,7 @@ impl TransportSettings {
 
 /// Sends requests to the registry's servers.
 #[derive(Debug)]
-pub struct Transport {
+pub(crate) struct Transport {
     pub(super) servers: Servers,
     pub(super) requester: Requester,
     connect_timeout: Duration,
@@ -91,7 +91,7 @@ impl Transport {
     ///
     /// # Errors
     /// [`Error::Config`] when there is no server.
-    pub fn new(settings: TransportSettings) -> Result<Self, Error> {
+    pub(crate) fn new(settings: TransportSettings) -> Result<Self, Error> {
         if settings.servers.is_empty() {
             return Err(Error::Config {
                 setting: "servers",
@@ -149,12 +149,12 @@ impl Transport {
 
     /// Returns the servers as configured.
     #[must_use]
-    pub fn servers(&self) -> &[Address] {
+    pub(crate) fn servers(&self) -> &[Address] {
         self.servers.addresses()
     }
 
     /// Closes idle connections.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.http1_pool.clear();
         self.http2_pool.clear();
     }

@@ -11,7 +11,6 @@ mod target;
 
 pub use body::Body;
 pub use builder::RequestBuilder;
-pub use http::{HeaderMap, Method, StatusCode, header};
 pub use response::Response;
 pub use service_client::ServiceClient;
 pub(crate) use target::Target;

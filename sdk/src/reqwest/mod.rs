@@ -11,7 +11,3 @@ mod redirect;
 mod transport;
 
 pub use balance::Balance;
-
-pub use crate::compat::reqwest::*;
-#[doc(inline)]
-pub use crate::directory::Directory;

@@ -10,6 +10,6 @@ mod storm;
 
 pub use backoff::Backoff;
 pub use budget::RetryBudget;
-pub use policy::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryPolicy, UNDELIVERED};
-pub(crate) use policy::{is_retry, may_try_another};
+pub use policy::{ATTEMPT, ATTEMPTS_MAX, RetryPolicy, UNDELIVERED};
+pub(crate) use policy::{Advice, is_retry, may_try_another};
 pub(crate) use storm::repeats_max;

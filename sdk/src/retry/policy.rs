@@ -149,7 +149,7 @@ impl Default for RetryPolicy {
 
 /// A server's advice about the next attempt, from the response headers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Advice {
+pub(crate) struct Advice {
     /// The server forbids another attempt.
     pub never: bool,
     /// The wait before any endpoint is tried.
@@ -162,7 +162,7 @@ impl Advice {
     /// Reads the headers of a response. A `Retry-After` with a date is ignored, because clocks
     /// differ.
     #[must_use]
-    pub fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
         let mut advice = Self::default();
 
         // A pushback concerns every endpoint, `Retry-After` only the one that responded.

@@ -38,7 +38,8 @@ const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
 /// client's own, or empty if that is not known.
 ///
 /// ```
-/// use callboard::call::route::{CallView, Entries, compile};
+/// use callboard::call::route::CallView;
+/// use callboard::internal::route::{Entries, compile};
 /// use callboard_proto::config_entry::ConfigEntry;
 ///
 /// let entry = |text: &str| serde_json::from_str::<ConfigEntry>(text).unwrap();

@@ -64,7 +64,7 @@ struct OnQuery {
 
 /// The conditions of a route. The default matches every call.
 #[derive(Debug, Default)]
-pub struct Matcher {
+pub(crate) struct Matcher {
     path: Option<OnPath>,
     headers: Vec<OnHeader>,
     query: Vec<OnQuery>,
@@ -100,7 +100,7 @@ impl Matcher {
     ///
     /// # Errors
     /// [`RuleError::Pattern`] and [`RuleError::Malformed`].
-    pub fn new(http: &HttpMatch) -> Result<Self, RuleError> {
+    pub(crate) fn new(http: &HttpMatch) -> Result<Self, RuleError> {
         let headers = http.header.iter().map(OnHeader::new);
         let query = http.query_param.iter().map(OnQuery::new);
         let methods = http.methods.iter().map(|name| method(name));
@@ -114,13 +114,13 @@ impl Matcher {
 
     /// Returns whether there is a condition on the method.
     #[must_use]
-    pub fn names_methods(&self) -> bool {
+    pub(crate) fn names_methods(&self) -> bool {
         !self.methods.is_empty()
     }
 
     /// Returns whether the route matches a call.
     #[must_use]
-    pub fn matches(&self, call: &CallView<'_>) -> bool {
+    pub(crate) fn matches(&self, call: &CallView<'_>) -> bool {
         if let Some(path) = &self.path
             && !path.condition.holds(call.uri.path(), path.ignores_case)
         {

@@ -10,7 +10,7 @@ use crate::balance::hash::{GOLDEN, mix};
 
 /// Divides calls among choices by weight.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Split {
+pub(crate) struct Split {
     // The end of each choice's arc on the circle; the last arc closes the circle.
     ends: Box<[u64]>,
 }
@@ -18,7 +18,7 @@ pub struct Split {
 impl Split {
     /// Builds a split with these weights; none when no weight is above 0.
     #[must_use]
-    pub fn new(weights: &[u64]) -> Option<Self> {
+    pub(crate) fn new(weights: &[u64]) -> Option<Self> {
         let total: u128 = weights.iter().map(|weight| u128::from(*weight)).sum();
         if total == 0 {
             return None;
@@ -37,13 +37,13 @@ impl Split {
 
     /// Returns the choice for a call number.
     #[must_use]
-    pub fn by_turn(&self, turn: u64) -> usize {
+    pub(crate) fn by_turn(&self, turn: u64) -> usize {
         self.at(turn.wrapping_mul(GOLDEN))
     }
 
     /// Returns the choice for a hash, which is always the same.
     #[must_use]
-    pub fn by_hash(&self, hash: u64) -> usize {
+    pub(crate) fn by_hash(&self, hash: u64) -> usize {
         // Mixed, so that the side of a split is independent of the position on a hash ring.
         self.at(mix(hash))
     }

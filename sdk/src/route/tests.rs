@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::config_entry::{Algorithm, ConfigEntry};
 use http::Request;
 use proptest::prelude::*;
 use serde_json::{Value, json};

@@ -433,10 +433,9 @@ impl Snapshot {
     }
 
     /// Returns the UDP port for probes by position, 0 for none; empty when no endpoint has one.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
-    pub fn probe_ports(&self) -> &[u16] {
+    pub(crate) fn probe_ports(&self) -> &[u16] {
         self.columns.ports()
     }
 
@@ -448,18 +447,16 @@ impl Snapshot {
     }
 
     /// Returns the probe results of the service; passed on from snapshot to snapshot.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
-    pub fn probe_pool(&self) -> &Arc<ProbePool> {
+    pub(crate) fn probe_pool(&self) -> &Arc<ProbePool> {
         &self.probe_pool
     }
 
     /// Returns the ejection state of the service; passed on from snapshot to snapshot.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
-    pub fn ejections(&self) -> &Arc<EjectionState> {
+    pub(crate) fn ejections(&self) -> &Arc<EjectionState> {
         &self.ejections
     }
 }

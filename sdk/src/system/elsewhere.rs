@@ -5,13 +5,6 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-/// No path leads to the running binary once an upgrade has replaced its file.
-#[cfg(all(unix, feature = "check"))]
-pub(crate) const THIS_BINARY: Option<&str> = None;
-/// `OPEN_MAX` of macOS, which may refuse a higher soft limit although it reports no hard one.
-#[cfg(all(unix, feature = "check"))]
-pub(crate) const OPEN_FILES_MAX: Option<u64> = Some(10_240);
-
 /// Returns the name of this host.
 pub(crate) fn host_name() -> Option<String> {
     #[cfg(unix)]

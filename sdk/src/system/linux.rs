@@ -5,13 +5,6 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-/// The running binary, even after an upgrade has replaced its file.
-#[cfg(feature = "check")]
-pub(crate) const THIS_BINARY: Option<&str> = Some("/proc/self/exe");
-/// Only the hard limit bounds the soft limit on open files.
-#[cfg(feature = "check")]
-pub(crate) const OPEN_FILES_MAX: Option<u64> = None;
-
 /// Returns the name of this host, unless `/proc` is hidden.
 pub(crate) fn host_name() -> Option<String> {
     let line = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;

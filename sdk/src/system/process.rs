@@ -8,7 +8,7 @@ pub use elsewhere::listener;
 #[cfg(not(target_os = "linux"))]
 pub use elsewhere::read;
 #[cfg(target_os = "linux")]
-pub use linux::listener;
+pub(crate) use linux::listener;
 #[cfg(target_os = "linux")]
 pub use linux::read;
 
@@ -80,7 +80,7 @@ mod linux {
     ///
     /// # Errors
     /// When no process listens, or its owner's files cannot be read.
-    pub fn listener(port: u16) -> Result<u32, ProcessError> {
+    pub(crate) fn listener(port: u16) -> Result<u32, ProcessError> {
         // A kernel without IPv6 has only the first table.
         let tables = [procfs::net::tcp(), procfs::net::tcp6()];
         let rows = tables.into_iter().flatten().flatten();

@@ -15,4 +15,6 @@ mod serve;
 pub use channel::Channel;
 pub use serve::{serve, serve_with};
 
-pub use crate::axum::{Registering, Serve, Serving};
+// The examples name it here too.
+#[doc(no_inline)]
+pub use crate::axum::Serving;

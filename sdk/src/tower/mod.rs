@@ -2,8 +2,8 @@
 //! services.
 //!
 //! [`BalanceLayer`] balances over services that a maker builds per endpoint, [`Discovery`] feeds
-//! tower's own balancers, and [`FlightLayer`] counts the requests of a server. The module also
-//! re-exports what users of [`HttpService`] need from [`crate::call`].
+//! tower's own balancers, and [`FlightLayer`] counts the requests of a server. A [`HashKey`] in
+//! the extensions of a request gives it its key, with every adapter for HTTP.
 
 #[cfg(feature = "tower")]
 mod balance_layer;
@@ -27,7 +27,7 @@ pub use held_body::{HeldBody, Hold};
 #[cfg(feature = "tower")]
 pub use message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 
-pub use crate::call::{
-    Attempt, CallError, HashKey, HttpService, HttpSettings, Judge, Reason, ResponseBody,
-    ResponseClassifier, RetryBudget,
-};
+// The examples name it here too.
+#[doc(no_inline)]
+pub use crate::call::HttpService;
+pub use crate::call::plan::HashKey;

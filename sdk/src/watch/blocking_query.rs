@@ -21,7 +21,7 @@ const LEADERLESS_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Settings of a [`BlockingQuery`].
 #[derive(Debug, Clone, Copy)]
-pub struct BlockingQuerySettings {
+pub(crate) struct BlockingQuerySettings {
     /// How long a server may wait for a change.
     pub wait: Duration,
     /// Whether any server may respond instead of the leader.
@@ -35,7 +35,7 @@ pub struct BlockingQuerySettings {
 
 /// The parameters of the next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct QueryParameters {
+pub(crate) struct QueryParameters {
     /// Wait until the index is higher than this one; none makes the query return immediately.
     pub index: Option<Index>,
     /// How long to wait.
@@ -46,7 +46,7 @@ pub struct QueryParameters {
 
 /// The response to a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// Rows with the metadata of the headers.
     Rows {
         /// The metadata.
@@ -75,7 +75,7 @@ impl Reply {
 
 /// What to do with a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Publish the rows.
     Publish,
     /// The published rows were confirmed.
@@ -102,7 +102,7 @@ enum Mode {
 
 /// The state of a repeated query.
 #[derive(Debug)]
-pub struct BlockingQuery {
+pub(crate) struct BlockingQuery {
     settings: BlockingQuerySettings,
     seen: Index,
     mode: Mode,
@@ -114,7 +114,7 @@ pub struct BlockingQuery {
 impl BlockingQuery {
     /// Builds a query that has seen no response.
     #[must_use]
-    pub fn new(settings: BlockingQuerySettings) -> Self {
+    pub(crate) fn new(settings: BlockingQuerySettings) -> Self {
         Self {
             settings,
             seen: Index::ZERO,
@@ -126,7 +126,7 @@ impl BlockingQuery {
 
     /// Builds a query whose indexes can only be compared for equality, as those of event lists.
     #[must_use]
-    pub fn by_equality(settings: BlockingQuerySettings) -> Self {
+    pub(crate) fn by_equality(settings: BlockingQuerySettings) -> Self {
         Self {
             ordered: false,
             ..Self::new(settings)
@@ -135,19 +135,19 @@ impl BlockingQuery {
 
     /// Returns the index of the published rows.
     #[must_use]
-    pub fn seen(&self) -> Index {
+    pub(crate) fn seen(&self) -> Index {
         self.seen
     }
 
     /// Returns the number of failures since the last usable response.
     #[must_use]
-    pub fn failures(&self) -> u32 {
+    pub(crate) fn failures(&self) -> u32 {
         self.failures
     }
 
     /// Returns the parameters of the next request.
     #[must_use]
-    pub fn question(&self) -> QueryParameters {
+    pub(crate) fn question(&self) -> QueryParameters {
         let configured = if self.settings.stale {
             Consistency::Stale
         } else {
@@ -189,7 +189,7 @@ impl BlockingQuery {
     ///
     /// `has_published_rows` says whether the watch currently has a result that is not empty.
     /// `random` is any random number, for jitter.
-    pub fn reply(&mut self, reply: Reply, has_published_rows: bool, random: u32) -> Step {
+    pub(crate) fn reply(&mut self, reply: Reply, has_published_rows: bool, random: u32) -> Step {
         let (meta, empty, is_mass_removal) = match reply {
             Reply::Failed => return Step::Retry(self.backoff_after_failure(random)),
             Reply::Refused => return Step::Retry(self.pause_after_refusal(random)),
@@ -242,7 +242,7 @@ impl BlockingQuery {
     }
 
     /// Accepts the rows of this index after [`Step::Doubt`].
-    pub fn believe(&mut self, index: Index) {
+    pub(crate) fn believe(&mut self, index: Index) {
         self.seen = index;
         self.mode = Mode::Follow;
     }

@@ -41,7 +41,7 @@ const NOT_PRIVATE: &str = "private cache files are not supported on Windows";
 
 /// Why a cache file cannot be used. The file stays as it is until the next response replaces it.
 #[derive(Debug, thiserror::Error)]
-pub enum StoreError {
+pub(crate) enum StoreError {
     /// Reading or writing failed.
     #[error("{doing} {path}")]
     Io {
@@ -82,7 +82,7 @@ fn io_error(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Store
 
 /// A response of the registry, as stored in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LastGood {
+pub(crate) struct LastGood {
     /// The index of the response.
     pub index: Index,
     /// The unchanged body.
@@ -93,7 +93,7 @@ pub struct LastGood {
 impl LastGood {
     /// Builds the entry from a response that has just arrived.
     #[must_use]
-    pub fn now(index: Index, body: Bytes) -> Self {
+    pub(crate) fn now(index: Index, body: Bytes) -> Self {
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -106,7 +106,7 @@ impl LastGood {
 
     /// Returns when the response arrived.
     #[must_use]
-    pub fn saved(&self) -> SystemTime {
+    pub(crate) fn saved(&self) -> SystemTime {
         UNIX_EPOCH
             .checked_add(Duration::from_millis(self.saved_ms))
             .unwrap_or_else(SystemTime::now)
@@ -164,7 +164,7 @@ fn header_field<const LEN: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [
 
 /// The location of the cache file of one service.
 #[derive(Debug, Clone)]
-pub struct Store {
+pub(crate) struct Store {
     path: PathBuf,
 }
 
@@ -172,7 +172,7 @@ impl Store {
     /// Returns the location for a service in a directory, which need not exist. `datacenter`
     /// separates the files of several datacenters; it may be empty.
     #[must_use]
-    pub fn new(folder: &Path, datacenter: &str, service: &str) -> Self {
+    pub(crate) fn new(folder: &Path, datacenter: &str, service: &str) -> Self {
         let service = service.to_ascii_lowercase();
         let readable: String = escape(&service).to_string().chars().take(80).collect();
         // The hash distinguishes datacenters, and names that are equal after truncation.
@@ -194,7 +194,7 @@ impl Store {
 
     /// Returns the path of the file.
     #[must_use]
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -202,7 +202,7 @@ impl Store {
     ///
     /// # Errors
     /// When the file cannot be read, or is damaged.
-    pub fn load(&self) -> Result<Option<LastGood>, StoreError> {
+    pub(crate) fn load(&self) -> Result<Option<LastGood>, StoreError> {
         self.decode(std::fs::read(&self.path))
     }
 
@@ -231,7 +231,7 @@ impl Store {
     ///
     /// # Errors
     /// When the file cannot be written; the old file stays.
-    pub fn save(&self, response: &LastGood) -> Result<(), StoreError> {
+    pub(crate) fn save(&self, response: &LastGood) -> Result<(), StoreError> {
         let directory = self.path.parent();
         if let Some(directory) = directory {
             create_private_directory(directory).map_err(io_error("creating", directory))?;

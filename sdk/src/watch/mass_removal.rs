@@ -73,7 +73,7 @@ impl Default for MassRemovalSettings {
 
 /// The results of dialing some of the missing endpoints.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct DialCounts {
+pub(crate) struct DialCounts {
     /// Endpoints that accept connections at their old address and not where they are listed now.
     pub answered: usize,
     /// Endpoints that are gone or have moved.
@@ -82,7 +82,7 @@ pub struct DialCounts {
 
 /// Whether a checked update is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RemovalDecision {
+pub(crate) enum RemovalDecision {
     /// Apply it.
     Believe,
     /// Keep the old snapshot, and check again after this time.
@@ -91,7 +91,7 @@ pub enum RemovalDecision {
 
 /// Checks updates for mass removals and remembers the withheld one.
 #[derive(Debug)]
-pub struct MassRemovalGuard {
+pub(crate) struct MassRemovalGuard {
     settings: MassRemovalSettings,
     /// Since when an update has been withheld, if one is.
     since: Option<Instant>,
@@ -102,7 +102,7 @@ pub struct MassRemovalGuard {
 impl MassRemovalGuard {
     /// Builds the guard without a withheld update.
     #[must_use]
-    pub fn new(settings: MassRemovalSettings) -> Self {
+    pub(crate) fn new(settings: MassRemovalSettings) -> Self {
         Self {
             settings,
             since: None,
@@ -122,7 +122,12 @@ impl MassRemovalGuard {
     /// returns those 8, but one that omits 8 and adds 1 returns none. While an update is withheld,
     /// or if the index went backwards, a net loss of one endpoint is too many.
     #[must_use]
-    pub fn missing(&self, old: &Snapshot, rows: &[Endpoint], index: u64) -> Vec<Arc<Member>> {
+    pub(crate) fn missing(
+        &self,
+        old: &Snapshot,
+        rows: &[Endpoint],
+        index: u64,
+    ) -> Vec<Arc<Member>> {
         let Some(allowed) = self.removals_allowed(old, index) else {
             return Vec::new();
         };
@@ -180,7 +185,7 @@ impl MassRemovalGuard {
 
     /// Decides about an update that the leader confirmed. If no endpoint was dialed, the leader's
     /// response alone decides.
-    pub fn weigh(&mut self, dialed: DialCounts, now: Instant) -> RemovalDecision {
+    pub(crate) fn weigh(&mut self, dialed: DialCounts, now: Instant) -> RemovalDecision {
         let since = *self.since.get_or_insert(now);
         let withheld_for = now.saturating_duration_since(since);
         let time_left = self.settings.hold.saturating_sub(withheld_for);
@@ -198,14 +203,14 @@ impl MassRemovalGuard {
     }
 
     /// Records that no update is withheld.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         self.since = None;
         self.checks = 0;
     }
 
     /// Returns since when an update has been withheld, if one is.
     #[must_use]
-    pub fn since(&self) -> Option<Instant> {
+    pub(crate) fn since(&self) -> Option<Instant> {
         self.since
     }
 }

@@ -28,7 +28,7 @@ mod ownership;
 mod prepared_query;
 mod query_loop;
 mod removal_check;
-mod rows;
+pub(crate) mod rows;
 mod service_loop;
 mod service_state;
 mod tick;
@@ -56,15 +56,5 @@ pub(crate) use tick::tick;
 pub(crate) use value_loop::ValueSource;
 pub use watched_value::WatchedValue;
 
-// Internals, public for the other crates of this workspace and for programs written for earlier
-// releases.
-#[doc(hidden)]
-pub use self::{
-    blocking_query::{BlockingQuery, BlockingQuerySettings, QueryParameters, Reply, Step},
-    mass_removal::{DialCounts, MassRemovalGuard, RemovalDecision},
-    rows::{endpoint, endpoints, watched_endpoint},
-};
-#[doc(hidden)]
-pub use crate::compat::watch::*;
-pub use crate::name::host::QUERY_SUFFIX;
+pub(crate) use self::blocking_query::{BlockingQuery, BlockingQuerySettings};
 pub use crate::snapshot::{Change, Member, Members, Snapshot};

@@ -7,16 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::{Balancer, EndpointSet, PickContext, PickRequest, Picker, Policy};
-use callboard::call::{
-    HashKey, HedgeSettings, HttpService, HttpSettings, Reason, RetryBudget, RetryPolicy,
+use callboard::balance::{
+    Balancer, Endpoint, EndpointSet, PickContext, PickRequest, Picker, Policy,
 };
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::call::{HedgeSettings, HttpService, HttpSettings, Reason, RetryBudget, RetryPolicy};
 use callboard::http::{Dialer, Memory, MemoryListener, PoolSettings, memory};
-use callboard::load::{
-    BOUND_HEADER, LOAD_HEADER, LoadReporter, ReportLoad, Serving, is_refusal, read_bound,
-};
+use callboard::internal::load::{BOUND_HEADER, LOAD_HEADER, is_refusal, read_bound};
+use callboard::server::load::{LoadReporter, ReportLoad, Serving};
+use callboard::tower::HashKey;
+use callboard::watch::Catalog;
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::{Balancer, Policy};
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint, Policy};
+use callboard::call::{HttpSettings, Reason, RetryBudget};
 use callboard::http::{PoolSettings, Protocol};
-use callboard::tower::{HashKey, HttpService, HttpSettings, Reason, RetryBudget};
+use callboard::internal::HttpServiceExt as _;
+use callboard::tower::{HashKey, HttpService};
+use callboard::watch::Catalog;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use callboard::balance::Policy;
 use callboard::call::Reason;
+use callboard::internal::ClientExt as _;
 use callboard::proto::api::query::ReadOptions;
 use callboard::testing::{Fault, NODE, Registry};
 use callboard::{CheckStatus, Client, Error, Service};

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
 use callboard::testing::{Fault, Registry};
 use callboard::watch::Origin;
 use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
@@ -110,7 +110,7 @@ async fn dns_supplies_endpoints_until_the_registry_responds() {
         .builder()
         .dns_fallback("service.consul", Some(dns.address))
         .static_endpoints("web", listed)
-        .backoff(callboard::backoff::Backoff {
+        .backoff(callboard::call::Backoff {
             base: Duration::from_millis(10),
             max: Duration::from_millis(50),
         })
@@ -158,7 +158,7 @@ async fn static_endpoints_are_used_without_dns_and_cache_file() {
         .builder()
         .dns_fallback("service.consul", Some(dns.address))
         .static_endpoints("Web", listed)
-        .backoff(callboard::backoff::Backoff {
+        .backoff(callboard::call::Backoff {
             base: Duration::from_millis(10),
             max: Duration::from_millis(50),
         })

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::Policy;
+use callboard::balance::{Endpoint, Policy};
 use callboard::call::{HttpService, HttpSettings};
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
 use callboard::http::Tls;
 use callboard::mesh::Mesh;
+use callboard::watch::Catalog;
 use callboard::{Client, Error};
 use http::{Request, Response};
 use hyper::service::service_fn;

@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use callboard::balance::{Balancer, PickRequest, Policy, hash};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Endpoint, EndpointKey, Health};
+use callboard::balance::{Balancer, Endpoint, EndpointKey, Health, PickRequest, Policy, hash};
+use callboard::watch::Snapshot;
 use proptest::prelude::*;
 
 /// The weight of each instance, by its number.

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use callboard::balance::{Owners, PickRequest, Policy};
-use callboard::endpoint::{EndpointStats, Outcome};
+use callboard::balance::{EndpointStats, Outcome, Owners, PickRequest, Policy};
 use callboard::testing::{Fault, Registry};
 use callboard::{CheckStatus, Client, Error, Registered, Service};
 use tokio::time::{sleep, timeout};

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::{Balancer, PickRequest, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Clock, Endpoint};
-use callboard::load::{
-    LOAD_HEADER, LoadReporter, Packet, ProbeBudget, Prober, ProberSettings, ReportLoadLayer,
-    Responder, Serving,
+use callboard::balance::{Balancer, Clock, Endpoint, PickRequest, Policy};
+use callboard::internal::SnapshotExt as _;
+use callboard::internal::load::{
+    LOAD_HEADER, Packet, ProbeBudget, Prober, ProberSettings, Responder,
 };
+use callboard::server::load::{LoadReporter, ReportLoadLayer, Serving};
 use callboard::tower::HttpService;
+use callboard::watch::Snapshot;
 use http::{Request, Response};
 use http_body_util::{Empty, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -124,7 +124,7 @@ async fn a_reply_with_a_wrong_nonce_or_sender_is_ignored() {
     let reply = |nonce, in_flight| {
         Packet::Reply {
             nonce,
-            load: callboard::endpoint::Load {
+            load: callboard::balance::Load {
                 in_flight,
                 latency: 4,
             },

@@ -7,9 +7,8 @@
 
 use std::sync::Arc;
 
-use callboard::balance::{Balancer, PickRequest, Policy, hash};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint, PickRequest, Policy, hash};
+use callboard::watch::Snapshot;
 use callboard_tests::binaries::this_test;
 use callboard_tests::process::succeed;
 

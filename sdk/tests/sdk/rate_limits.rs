@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use callboard::balance::Outcome;
 use callboard::call::ResponseClassifier;
-use callboard::endpoint::Outcome;
-use callboard::rate_limit::{RateLimitLayer, RateLimiter};
+use callboard::server::rate_limit::{RateLimitLayer, RateLimiter};
 use callboard::testing::{Fault, Registry};
 use callboard::{Client, Service};
 use http::{Method, Request};

@@ -10,6 +10,7 @@ use callboard::call::{
     BreakerSettings, Deadline, HedgeSettings, HttpService, HttpSettings, LimitSettings,
     PropagatedContext, Reason, RetryBudget, RetryPolicy, UNDELIVERED,
 };
+use callboard::internal::HttpServiceExt as _;
 use http::Method;
 use http_body::Frame;
 use http_body_util::StreamBody;

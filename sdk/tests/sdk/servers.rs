@@ -274,7 +274,7 @@ async fn traffic_summaries_go_only_where_they_are_wanted() {
             balancer
                 .pick(&callboard::balance::PickRequest::any())
                 .unwrap()
-                .finish(callboard::endpoint::Outcome::Success);
+                .finish(callboard::balance::Outcome::Success);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         tokio::time::sleep(Duration::from_secs(60)).await;

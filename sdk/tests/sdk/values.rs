@@ -246,8 +246,15 @@ async fn null_is_an_empty_list_or_map() {
         "Service": {"ID": "web", "Service": "web"},
         "Checks": null
     }]"#;
-    assert_eq!(callboard::watch::endpoints(rows).unwrap().len(), 2);
-    assert!(callboard::watch::endpoints(b"null").unwrap().is_empty());
+    assert_eq!(
+        callboard::internal::watch::endpoints(rows).unwrap().len(),
+        2
+    );
+    assert!(
+        callboard::internal::watch::endpoints(b"null")
+            .unwrap()
+            .is_empty()
+    );
 
     let registry = Registry::start();
     let client = registry.client().unwrap();
@@ -288,5 +295,5 @@ async fn ready_says_once_why_a_value_is_not_usable() {
     let mut limits = client.kv().watch::<Limits>("limits").unwrap();
     let error = limits.ready(Duration::from_secs(1)).await.unwrap_err();
     assert!(error.to_string().contains("missing field `max`"), "{error}");
-    assert_eq!(callboard::error::chain(&error), error.to_string());
+    assert_eq!(callboard::internal::chain(&error), error.to_string());
 }

@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::{Balancer, Policy};
+use callboard::balance::{Balancer, Endpoint, Policy};
 use callboard::call::{HttpService, HttpSettings};
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
 use callboard::http::{Dialer, Memory, MemoryListener, PoolSettings, memory};
+use callboard::watch::Catalog;
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;

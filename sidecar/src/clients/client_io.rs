@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use callboard::http::poll_write_joined;
+use callboard::internal::net::poll_write_joined;
 use callboard::mesh::{Caller, MeshStream};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;

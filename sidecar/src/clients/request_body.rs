@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use callboard::http::{discard, has_header};
+use callboard::internal::net::{discard, has_header};
 use http::header::EXPECT;
 use http::{HeaderMap, Request, Version};
 use http_body::{Body, Frame, SizeHint};

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use callboard::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
+use callboard::internal::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
 
 use super::address::ListenAddress;
 use super::calls::{CallsLayer, EjectionLayer};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use callboard::config::SERVICE_ACCOUNT_TOKEN;
+use callboard::internal::config::SERVICE_ACCOUNT_TOKEN;
 use serde::Deserialize;
 
 use super::inbound::InboundAddress;

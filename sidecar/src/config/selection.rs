@@ -2,7 +2,8 @@
 //! query.
 
 use callboard::balance::EndpointFilter;
-use callboard::route::{RuleError, Subset};
+use callboard::call::route::RuleError;
+use callboard::internal::route::Subset;
 use callboard_proto::config_entry::Subset as SubsetEntry;
 use serde::Serialize;
 
@@ -30,7 +31,7 @@ impl Selection {
     /// Returns the name under which the SDK finds the instances.
     pub(crate) fn source(&self, service: &str) -> String {
         let source = match &self.query {
-            Some(query) => format!("{query}{}", callboard::watch::QUERY_SUFFIX),
+            Some(query) => format!("{query}{}", callboard::internal::name::QUERY_SUFFIX),
             None => service.to_owned(),
         };
         match &self.port {

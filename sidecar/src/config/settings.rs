@@ -395,7 +395,7 @@ impl Default for Timeouts {
             grpc_idle: Duration::ZERO,
             tunnel_idle: Duration::ZERO,
             keepalive: Duration::from_secs(60),
-            removed_grace: callboard::call::REMOVED_GRACE,
+            removed_grace: callboard::internal::call::REMOVED_GRACE,
             handover: Duration::from_secs(900),
             discover: Duration::from_secs(3),
             settle: Duration::from_secs(2),

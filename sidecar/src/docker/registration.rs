@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::check::{Context, probe};
+use callboard::internal::check::probe;
 use callboard::registration::{InProcessCheck, Phase};
+use callboard::server::check::Context;
 use callboard::{CheckStatus, Client, Drain, Registered, Service};
 use callboard_proto::definition::CheckDefinition;
 use parking_lot::Mutex;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use callboard::route::Spelling;
-use callboard::route::{SourceAddress, Visitor};
+use callboard::call::route::SourceAddress;
+use callboard::internal::route::{Spelling, Visitor};
 use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use callboard::http::FileVersion;
+use callboard::internal::net::FileVersion;
 use callboard_proto::api::acme::IssuedCertificate;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};

@@ -3,8 +3,7 @@
 
 use std::borrow::Cow;
 
-use callboard::call::is_grpc;
-use callboard::http::find_header;
+use callboard::internal::net::{find_header, is_grpc};
 use http::{HeaderMap, HeaderName, Response};
 
 use super::forwarded::is_forwarding_header;

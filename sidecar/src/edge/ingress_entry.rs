@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use callboard::route::HeaderChanges;
+use callboard::internal::route::HeaderChanges;
 use callboard_proto::api::decode::{Unknown, from_value};
 use callboard_proto::config_entry::HeaderModifiers;
 use callboard_proto::json::null_as_empty;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use callboard::route::HeaderChanges;
+use callboard::internal::route::HeaderChanges;
 use callboard_proto::api::traffic::EdgeRoute;
 
 use crate::config::{EdgeConfig, HostPattern, RedirectTarget, RouteMatch, UpstreamConfig};

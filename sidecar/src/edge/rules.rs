@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use callboard::route::HeaderChanges;
+use callboard::internal::route::HeaderChanges;
 use callboard_proto::api::traffic::EdgeRefusals;
 use ipnet::IpNet;
 use parking_lot::RwLock;

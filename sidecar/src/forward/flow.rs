@@ -11,9 +11,9 @@ use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
-use callboard::balance::PickGuard;
-use callboard::endpoint::{OpenConnection, Outcome};
-use callboard::error::Rejection;
+use callboard::balance::{Outcome, PickGuard};
+use callboard::internal::balance::OpenConnection;
+use callboard::internal::{PickGuardExt as _, Rejection};
 use parking_lot::Mutex;
 
 use super::websocket::Frames;

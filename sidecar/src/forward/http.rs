@@ -9,13 +9,12 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::call::{
-    CallError, DefaultResponseTimeout, Reason, Undelivered, counted_status, is_grpc,
-};
-use callboard::catalog::Member;
-use callboard::http::{UploadStalled, has_header};
-use callboard::load;
-use callboard::registration::QuietStream;
+use callboard::call::{CallError, Reason, Undelivered};
+use callboard::internal::call::{DefaultResponseTimeout, counted_status};
+use callboard::internal::net::{UploadStalled, has_header, is_grpc};
+use callboard::internal::registration::QuietStream;
+use callboard::internal::{HttpServiceExt as _, ResponseBodyExt as _, load};
+use callboard::watch::Member;
 use http::header::{CONNECTION, EXPECT, HOST, HeaderValue, TE, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;

@@ -6,7 +6,7 @@
 use std::fmt::{Display, Write as _};
 
 use bytes::Bytes;
-use callboard::call::is_grpc;
+use callboard::internal::net::is_grpc;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response};
 

@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard::call::{ResponseClassifier, ServedCall, awaits_grpc_status, is_grpc};
-use callboard::catalog::Member;
-use callboard::endpoint::Failure as Cause;
-use callboard::error::Rejection;
-use callboard::http::find_header;
-use callboard::load::Serving;
+use callboard::call::ResponseClassifier;
+use callboard::internal::Rejection;
+use callboard::internal::balance::Failure as Cause;
+use callboard::internal::call::{ServedCall, awaits_grpc_status};
+use callboard::internal::net::{find_header, is_grpc};
+use callboard::server::load::Serving;
+use callboard::watch::Member;
 use http::{HeaderMap, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode;

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::error::chain;
+use callboard::internal::chain;
+use callboard::internal::registration::QuietStream;
 use callboard::mesh::Admission;
-use callboard::registration::QuietStream;
 use futures_util::FutureExt as _;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};

@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use callboard::balance::PickGuard;
+use callboard::balance::{Outcome, PickGuard};
 use callboard::call::{CallError, Deadline, Reason};
-use callboard::endpoint::Outcome;
-use callboard::error::Rejection;
-use callboard::http::Stream;
+use callboard::internal::net::Stream;
+use callboard::internal::{ConnectorExt as _, PickGuardExt as _, Rejection};
 use futures_util::TryFutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;

@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::call::ServerWatch;
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
+use callboard::internal::call::ServerWatch;
 use futures_util::TryFutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard::load::LoadReporter;
+use callboard::server::load::LoadReporter;
 use callboard::testing::Registry;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Empty, Full};

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::registration::{Finding, InProcessCheck};
+use callboard::internal::InProcessCheckExt as _;
+use callboard::internal::registration::Finding;
+use callboard::registration::InProcessCheck;
 use callboard_proto::CheckStatus;
 use callboard_proto::condition::{Cause, Condition};
 use parking_lot::Mutex;

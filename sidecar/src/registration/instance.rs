@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard::call::ServedLog;
+use callboard::internal::call::ServedLog;
+use callboard::internal::{ClientExt as _, ServiceExt as _};
 use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;

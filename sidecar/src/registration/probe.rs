@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard::check::{Context, probe_with_cause};
-use callboard::registration::Finding;
+use callboard::internal::check::probe;
+use callboard::internal::registration::Finding;
+use callboard::server::check::Context;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::net::TcpStream;
@@ -128,8 +129,8 @@ impl ApplicationProbe {
             limits: Limits::default(),
         };
 
-        let (report, cause) = probe_with_cause(&definition, &self.context).await;
-        Finding::of_probe(report.status, report.output, cause)
+        let report = probe(&definition, &self.context).await;
+        Finding::of_probe(report.status, report.output, report.cause)
     }
 }
 

@@ -11,13 +11,17 @@ use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once};
 
+use callboard::balance::Load;
 use callboard::call::Undelivered;
-use callboard::endpoint::{Failure as Cause, Load};
-use callboard::error::Rejection;
-use callboard::http::{find_header, has_header, remove_header};
-use callboard::load::{self, BOUND_HEADER, LoadReporter};
-use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
-use callboard::rate_limit::RateLimiter;
+use callboard::internal::balance::Failure as Cause;
+use callboard::internal::load;
+use callboard::internal::load::BOUND_HEADER;
+use callboard::internal::mesh::Plaintext;
+use callboard::internal::net::{find_header, has_header, remove_header};
+use callboard::internal::{LoadReporterExt as _, MeshExt as _, Rejection};
+use callboard::mesh::{Caller, Mesh, Refusal};
+use callboard::server::load::LoadReporter;
+use callboard::server::rate_limit::RateLimiter;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 

@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 
-use callboard::name::{Host, HostError, parse_host};
+use callboard::internal::name::{Host, HostError, parse_host};
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery};
 use http::{Method, Request, Uri, Version};

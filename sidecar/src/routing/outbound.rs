@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use callboard::name::{Host, HostError};
+use callboard::internal::ConnectorExt as _;
+use callboard::internal::name::{Host, HostError};
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 

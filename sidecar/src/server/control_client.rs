@@ -1,7 +1,7 @@
 //! Converts the settings to those of the SDK's client for the control nodes.
 
-use callboard::config::ClientBuilder;
-use callboard::endpoint::{Ejection, Outliers};
+use callboard::ClientBuilder;
+use callboard::balance::{Ejection, Outliers};
 use callboard::http::TlsOptions;
 
 use crate::config::{Config, EjectionConfig};

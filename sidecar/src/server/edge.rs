@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::Client;
+use callboard::internal::ClientExt as _;
 use callboard::watch::{Value, WatchedValue};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;

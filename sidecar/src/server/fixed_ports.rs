@@ -6,9 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use callboard::balance::Balancer;
-use callboard::call::ServedLog;
-use callboard::load::{LoadReporter, Responder};
-use callboard::mesh::{Mesh, Plaintext};
+use callboard::internal::ClientExt as _;
+use callboard::internal::call::ServedLog;
+use callboard::internal::load::Responder;
+use callboard::internal::mesh::Plaintext;
+use callboard::mesh::Mesh;
+use callboard::server::load::LoadReporter;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::sync::{Arc, OnceLock};
 
 use callboard::Client;
+use callboard::internal::ClientExt as _;
 use callboard_proto::api::traffic::ProcessExit;
 
 use super::lifecycle::Lifecycle;

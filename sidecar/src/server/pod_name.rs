@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use callboard::Client;
-use callboard::error::chain;
+use callboard::internal::chain;
 use http::Method;
 use serde::Deserialize;
 

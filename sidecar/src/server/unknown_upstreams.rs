@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use callboard::Client;
-use callboard::config::ClientBuilder;
+use callboard::{Client, ClientBuilder};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::config_entry::{EntryKind, spill};
 use serde::de::IgnoredAny;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::backoff::Backoff;
+use callboard::call::Backoff;
 use callboard::http::TlsOptions;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode, Uri};

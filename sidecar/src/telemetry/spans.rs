@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use callboard::endpoint::RouteTree;
+use callboard::internal::balance::RouteTree;
 use callboard_proto::api::traffic::CallRoute;
 use http::StatusCode;
 use parking_lot::Mutex;

@@ -1,8 +1,8 @@
 //! Starts a trace for requests that have no valid one (W3C Trace Context, `traceparent`). Existing
 //! ones are passed on, with a span for this process if it exports spans.
 
-use callboard::call::TraceParent;
-use callboard::http::find_header;
+use callboard::internal::call::TraceParent;
+use callboard::internal::net::find_header;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The header that names the trace of a request.

@@ -7,16 +7,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use callboard::balance::Balancer;
-use callboard::call::{Declarations, HttpService, HttpSettings};
-use callboard::catalog::{Catalog, Snapshot};
-use callboard::config::ClientBuilder;
-use callboard::endpoint::{Clock, Ejection, Endpoint};
+use callboard::balance::{Balancer, Clock, Ejection, Endpoint};
+use callboard::call::{HttpService, HttpSettings};
 use callboard::http::Tls;
+use callboard::internal::ClientExt as _;
+use callboard::internal::name::Selector;
+use callboard::internal::watch::Declarations;
 use callboard::mesh::Mesh;
-use callboard::name::Selector;
-use callboard::watch::Watch;
-use callboard::{Client, Error as SdkError};
+use callboard::watch::{Catalog, Snapshot, Watch};
+use callboard::{Client, ClientBuilder, Error as SdkError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

@@ -7,7 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::endpoint::EndpointKey;
+use callboard::balance::EndpointKey;
+use callboard::internal::SnapshotExt as _;
 
 use super::directory::Directory;
 use super::upstream::Upstream;

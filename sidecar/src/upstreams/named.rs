@@ -1,6 +1,6 @@
 //! What a request on the shared outbound port can name.
 
-use callboard::name::Host;
+use callboard::internal::name::Host;
 
 /// The destination of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use callboard::balance::Health;
 use callboard::call::TargetView;
-use callboard::catalog::{Member, Snapshot};
-use callboard::endpoint::Health;
+use callboard::internal::{BalancerExt as _, SnapshotExt as _};
+use callboard::watch::{Member, Snapshot};
 use serde::Serialize;
 
 use crate::telemetry::metrics::InstanceView;

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use callboard::call::{Removal, ServerWatch};
-use callboard::endpoint::Endpoint;
-use callboard::registration::QUIET_AFTER;
+use callboard::balance::Endpoint;
+use callboard::internal::ConnectorExt as _;
+use callboard::internal::call::{Removal, ServerWatch};
+use callboard::internal::registration::QUIET_AFTER;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

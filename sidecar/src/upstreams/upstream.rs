@@ -12,14 +12,14 @@ use std::time::Duration;
 use callboard::Error as SdkError;
 use callboard::balance::{BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallTotals, Declarations, Declared, DeclaredProtocol, HedgeSettings,
-    HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
-    ServedLog,
+    BreakerSettings, Connector, HedgeSettings, HttpService, HttpSettings, LimitSettings,
+    ResponseBody, RetryBudget, RetryPolicy, RulesState,
 };
-use callboard::catalog::Member;
-use callboard::connect::Connector;
 use callboard::http::{Dialer, PoolSettings, Protocol as PoolProtocol, Tls};
-use callboard::watch::Watch;
+use callboard::internal::call::{CallTotals, Declared, DeclaredProtocol, ServedLog};
+use callboard::internal::watch::Declarations;
+use callboard::internal::{HttpServiceExt as _, SnapshotExt as _};
+use callboard::watch::{Member, Watch};
 use callboard_proto::api::traffic::Durations;
 use http::Request;
 use parking_lot::RwLock;

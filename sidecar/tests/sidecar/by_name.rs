@@ -1,6 +1,6 @@
 //! The shared port as a base URL, and as a proxy for hosts outside the catalog.
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 
 use crate::common::{Instance, Raw, Sidecar, ask, get, status};

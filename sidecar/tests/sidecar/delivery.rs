@@ -9,7 +9,7 @@ use crate::common::{
 };
 use bytes::Bytes;
 use callboard::call::{UNDELIVERED, Undelivered};
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{
     Config, Inherited, Lifecycle, Policy, Protocol, Server, Source, UpstreamConfig,
 };

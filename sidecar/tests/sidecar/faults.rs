@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use crate::common::{Instance, Raw, Sidecar, ask, config, reply, status, upstream};
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Protocol, Source};
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::Source;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;

@@ -4,7 +4,7 @@ use crate::common::{
     Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream,
 };
 use bytes::Bytes;
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Protocol, Source};
 use futures_util::StreamExt;
 use http::{HeaderMap, Request, Response, StatusCode, Version};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::common::{Sidecar, ask, config, endpoint, get, status, upstream};
 use bytes::Bytes;
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Protocol, Source};
 use h2::Reason;
 use h2::server::SendResponse;

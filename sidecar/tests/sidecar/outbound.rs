@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use crate::common::{
     Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream,
 };
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Hash, HashBy, OutboundConfig, Policy, Protocol, Source};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -7,7 +7,7 @@ use crate::common::{
     Instance, Raw, Sidecar, ask, closed_port, config, endpoint, get, reply, status, until, upstream,
 };
 use bytes::Bytes;
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{LogConfig, LogFormat, LoggedRequests, Protocol, Source};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;

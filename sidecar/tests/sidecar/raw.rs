@@ -2,8 +2,8 @@
 //! sockets.
 
 use crate::common::{Raw, Sidecar, config, endpoint, get, upstream};
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Protocol, ProxyProtocol, Source};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};

@@ -1,6 +1,6 @@
 //! New settings for a running sidecar.
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Inherited, Lifecycle, Server, Source};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::common::program::{control_of, start};
 use crate::common::{Instance, Sidecar, config, get, reply, until, unused_address, upstream};
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{LogConfig, LogFormat, LoggedRequests, Source};
 use http::StatusCode;
 use http_body_util::BodyExt;

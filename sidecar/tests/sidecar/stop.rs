@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::catalog::Catalog;
-use callboard::registration::QUIET_AFTER;
+use callboard::internal::registration::QUIET_AFTER;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use callboard::CheckStatus;
-use callboard::catalog::Catalog;
 use callboard::testing::Registry;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Protocol, Source};
 use futures_util::future::join_all;
 use http::Response;

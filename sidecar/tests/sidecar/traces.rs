@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;

@@ -9,10 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::Policy;
+use callboard::balance::{Endpoint, Policy};
 use callboard::call::{HttpService, HttpSettings, RetryPolicy};
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::watch::Catalog;
 use http::{Method, Request};
 use http_body_util::{BodyExt, Empty};
 use parking_lot::Mutex;

@@ -207,7 +207,7 @@ async fn caller(count: usize) {
         .ready(count, LIMIT)
         .await
         .expect("the instances are listed");
-    let connector = callboard::connect::Connector::new(balancer);
+    let connector = callboard::call::Connector::new(balancer);
     let mut called = BTreeSet::new();
     for _ in 0..12 {
         let mut stream = connector

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use callboard::error::chain;
+use callboard::internal::chain;
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::node::Node;

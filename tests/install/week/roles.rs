@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
-use callboard::request::ServiceClient;
-use callboard::{Client, Service, signal};
+use callboard::{Client, Service, ServiceClient, signal};
 use callboard_tests::dns::{Dns, question};
 use callboard_tests::http::Http;
 use callboard_tests::wait;

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use callboard::token_bucket::TokenBucket;
+use callboard::internal::TokenBucket;
 use callboard_proto::index::{WAIT_DEFAULT, WAIT_MAX, wait_within};
 use http::{HeaderName, HeaderValue, StatusCode};
 use ipnet::IpNet;

@@ -155,7 +155,7 @@ pub(super) fn validate(entry: &ConfigEntry) -> Result<(), String> {
         .map_err(|error| EntryError::from(error).to_string())?;
     callboard_common::envoy::MeshTls::validate(entry)?;
     check_entry(entry)?;
-    callboard::rate_limit::validate(entry)
+    callboard::internal::rate_limit::validate(entry)
 }
 
 /// Deletes an entry that the caller may write. Returns whether the condition was met.

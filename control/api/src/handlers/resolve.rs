@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::route::{CallView, Rules, compile};
+use callboard::call::route::CallView;
+use callboard::internal::route::{Rules, compile};
 use callboard_cluster::acl::Access;
 use callboard_diagnosis::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
 use callboard_node::catalog::{service_entry, watched_entry};

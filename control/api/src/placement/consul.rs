@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::http::ApiResponse;
+use callboard::internal::ClientExt as _;
 use callboard_proto::api::meta::INDEX;
 use callboard_proto::api::session::SessionRequest;
 use callboard_proto::bridge::{BRIDGE, FORWARDED, PARAMETER};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use callboard::http::discard;
+use callboard::internal::net::discard;
 use http::Version;
 use http::header::{CONTENT_LENGTH, EXPECT};
 use http::request::Parts;

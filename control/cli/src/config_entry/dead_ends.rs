@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::endpoint::{Endpoint, Health};
-use callboard::route::{Entries, Subset};
+use callboard::balance::{Endpoint, Health};
+use callboard::internal::route::{Entries, Subset};
 use callboard_diagnosis::explain::percent;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::config_entry::walk::{RoutingEntries as _, Target, Walk, WalkError};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::endpoint::Endpoint;
-use callboard::watch::watched_endpoint;
+use callboard::balance::Endpoint;
+use callboard::internal::watch::watched_endpoint;
 use callboard_common::responses::config_plan::ConfigPlan;
 use callboard_diagnosis::explain::RULE_KINDS;
 use callboard_diagnosis::traffic::TrafficReport;

@@ -6,6 +6,7 @@ use super::service::{self, ServiceFacts};
 use crate::client::ClientFlags;
 use crate::error::Failure;
 use crate::status;
+use callboard::internal::ClientExt as _;
 
 /// The gathered facts. Each part is examined only if the one before it allows it.
 #[derive(Debug)]

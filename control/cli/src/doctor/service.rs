@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 
 use callboard::http::Address;
-use callboard::route::{Rules, compile};
-use callboard::watch::endpoint;
+use callboard::internal::route::{Rules, compile};
+use callboard::internal::watch::endpoint;
 use callboard_diagnosis::problems::Conditions;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::spill;

@@ -1,6 +1,6 @@
 //! The arguments and exit codes of `resolve`.
 
-use callboard::route::CallView;
+use callboard::call::route::CallView;
 use callboard_common::grpc_rules::ignored_by_grpc;
 use callboard_diagnosis::explain::{Caller, explain};
 use callboard_proto::api::discovery_chain::ChainAnswer;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::route::{Rules, compile};
+use callboard::internal::route::{Rules, compile};
 use callboard_diagnosis::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::{

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use callboard::internal::ClientExt as _;
 use callboard_diagnosis::problems::{ReadResult, Report, gather, judge};
 
 use super::screen::screen;

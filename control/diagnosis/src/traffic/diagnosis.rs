@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::good_calls::BOUND_MS;
 use callboard_proto::api::traffic::FailureCount;
+use callboard_proto::good_calls::BOUND_MS;
 use callboard_proto::ports;
 
 use super::episode::Moment;

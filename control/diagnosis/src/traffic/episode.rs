@@ -5,7 +5,7 @@
 //! explain it and it has lasted. It ends only after a calm that is clearly better, so it does not
 //! flap. No state is kept: each look goes through all steps again.
 
-use callboard::good_calls::{CERTAIN, Comparison, LIKELY, Share};
+use callboard_proto::good_calls::{CERTAIN, Comparison, LIKELY, Share};
 
 use super::series::Step;
 

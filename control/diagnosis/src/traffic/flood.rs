@@ -1,6 +1,6 @@
 //! Finds the caller whose calls have risen before a problem. Pure.
 
-use callboard::good_calls::{CERTAIN, Comparison, Share};
+use callboard_proto::good_calls::{CERTAIN, Comparison, Share};
 use callboard_proto::ports;
 
 use super::diagnosis::Diagnosis;

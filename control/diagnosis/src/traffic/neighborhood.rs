@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard::good_calls::{Comparison, Share};
+use callboard_proto::good_calls::{Comparison, Share};
 use callboard_proto::ports;
 
 use super::history::History;

@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use callboard::good_calls::{Comparison, Histogram, LIKELY, Outcomes, Share, USUAL_CALLS, Usual};
 use callboard_proto::api::traffic::{
     Connections, FAILURE_TEXT_MAX, FailureCount, INTERVAL_MS, RouteCalls, ServiceCalls,
+};
+use callboard_proto::good_calls::{
+    Comparison, Histogram, LIKELY, Outcomes, Share, USUAL_CALLS, Usual,
 };
 
 use super::counts::Counts;

@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use callboard::good_calls::{CERTAIN, Comparison, Share, TOLERANCE};
 use callboard_proto::api::traffic::{EjectionCause, FailureCount};
+use callboard_proto::good_calls::{CERTAIN, Comparison, Share, TOLERANCE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

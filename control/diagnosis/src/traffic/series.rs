@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use callboard::good_calls::Histogram;
+use callboard_proto::good_calls::Histogram;
 
 use super::tally::Tally;
 

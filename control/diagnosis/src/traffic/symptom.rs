@@ -1,8 +1,8 @@
 //! What can be wrong with the calls to a service: callers lose calls that used to be good, or it
 //! plainly fails. Pure.
 
-use callboard::good_calls::{Comparison, Share, TOLERANCE, USUAL_CALLS};
 use callboard_proto::api::traffic::FailureCount;
+use callboard_proto::good_calls::{Comparison, Share, TOLERANCE, USUAL_CALLS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! The calls of some time by their outcome: the unit of the history.
 
-use callboard::good_calls::{Comparison, Outcomes, Share, Usual};
 use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
+use callboard_proto::good_calls::{Comparison, Outcomes, Share, Usual};
 use callboard_proto::legacy_text::CallStatus;
 
 use super::counts::Counts;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use callboard::http::Address;
+use callboard::internal::ClientExt as _;
 use callboard_proto::bridge::{Move, PAIRING, Phase, Side};
 use callboard_registry::BridgeBoard;
 use serde_json::Value;

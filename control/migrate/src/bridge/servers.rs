@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use callboard::internal::ClientExt as _;
 use callboard_common::consul_client::is_loopback;
 use callboard_common::target::Target;
 use callboard_proto::bridge::{FORWARDED, PAIRING, PARAMETER, Side};

@@ -11,9 +11,9 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use callboard::check::open_files;
 use callboard_common::child_process::{self, ChildProcess, ProcessOutput, ProgramError};
 use callboard_common::exec::{Job, JobKeys, Part};
+use callboard_process::open_files;
 use tempfile::TempPath;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use callboard::check::schedule::Reap;
 use callboard_cluster::Error;
 use callboard_proto::CheckId;
 use callboard_proto::api::query::Consistency;
@@ -22,6 +21,7 @@ use super::entry::{Entry, Key, Writer};
 use super::full_sync::FullSync;
 use super::handle::{LocalState, is_final};
 use super::journal::Space;
+use crate::health::check::Reap;
 
 /// The interval while this node leaves the cluster.
 const LEAVING_PAUSE: Duration = Duration::from_secs(60);

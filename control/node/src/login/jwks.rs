@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::config::ClientBuilder;
-use callboard::error::chain;
+use callboard::ClientBuilder;
 use callboard::http::{Dialer, Tls};
+use callboard::internal::chain;
 use callboard_cluster::acl::login::{Claims, JwksUrl, JwtMethod, LoginError, PublicKeys};
 use callboard_cluster::acl::now;
 use http::{Method, Uri};

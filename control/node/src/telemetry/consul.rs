@@ -83,8 +83,8 @@ impl Telemetry {
     pub(super) fn gauges(&self, cluster: &Cluster) -> Vec<(&'static str, f64)> {
         let registry = cluster.registry();
         let status = cluster.status();
-        let resident =
-            callboard::check::process::read(std::process::id()).map_or(0.0, |own| own.memory);
+        let resident = callboard::internal::check::read_process(std::process::id())
+            .map_or(0.0, |own| own.memory);
         let instances: usize = registry
             .services()
             .map(|row| registry.members(row).count())

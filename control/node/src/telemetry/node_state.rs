@@ -96,7 +96,7 @@ fn write_raft(page: &mut Page, cluster: &Cluster) {
 }
 
 fn write_process(page: &mut Page) {
-    let usage = callboard::check::process::read(std::process::id());
+    let usage = callboard::internal::check::read_process(std::process::id());
     let metrics = [
         (
             "callboard_process_resident_memory_bytes",

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use callboard::check::{Context, probe};
+use callboard::internal::check::probe;
+use callboard::server::check::Context;
 use callboard_common::child_process::{self, ChildProcess, ProgramError};
 use callboard_common::text::printable::one_line;
 use callboard_common::watch::Found;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard::good_calls::{Comparison, LIKELY, MARGIN, Share, USUAL_CALLS};
 use callboard_diagnosis::traffic::{Episode, LASTING, Moment, Step, present_episode};
+use callboard_proto::good_calls::{Comparison, LIKELY, MARGIN, Share, USUAL_CALLS};
 
 use super::finding::{Against, Finding, Strength};
 use super::gauge::{Gauge, Reference, Test};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard::good_calls::{Comparison, Histogram, Share};
 use callboard_diagnosis::traffic::Step;
+use callboard_proto::good_calls::{Comparison, Histogram, Share};
 
 use crate::evidence::{BadCalls, Evidence, Side, Source, Window};
 use crate::plan::ReleasePlan;

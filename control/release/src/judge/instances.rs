@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use callboard::good_calls::{MARGIN, USUAL_CALLS};
+use callboard_proto::good_calls::{MARGIN, USUAL_CALLS};
 
 use super::finding::{Fault, Judgment};
 use crate::crashes::Crashes;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use callboard::good_calls::Share;
+use callboard_proto::good_calls::Share;
 
 use super::finding::Fault;
 use super::gauge::{Gauge, Reference, Test};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard::good_calls::{LIKELY, Share, USUAL_CALLS};
 use callboard_diagnosis::traffic::{Flow, FlowName, FlowStep, Relation};
+use callboard_proto::good_calls::{LIKELY, Share, USUAL_CALLS};
 
 /// The baseline of a prepared release is kept so long, because a new version can do harm by starting.
 const KEPT: Duration = Duration::from_secs(10 * 60);

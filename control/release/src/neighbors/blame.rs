@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use callboard::good_calls::{BOUND_MS, Histogram, Share, USUAL_CALLS};
 use callboard_diagnosis::traffic::Symptom;
+use callboard_proto::good_calls::{BOUND_MS, Histogram, Share, USUAL_CALLS};
 
 use super::harm::Harm;
 use crate::evidence::{Evidence, Side, Source, WINDOW};

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use callboard::good_calls::{Comparison, LIKELY, MARGIN, Share};
 use callboard_diagnosis::traffic::{
     Episode, Flow, FlowName, FlowStep, LASTING, Moment, Relation, Step, Symptom, episodes,
 };
+use callboard_proto::good_calls::{Comparison, LIKELY, MARGIN, Share};
 
 use super::baseline::calls_of;
 use crate::evidence::WINDOW;

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use baseline::{Baseline, usual_of};
 pub(crate) use blame::Blame;
 use blame::{blame, is_new_slower};
-use callboard::good_calls::{LIKELY, Share, USUAL_CALLS};
 use callboard_diagnosis::traffic::{Flow, FlowName, Relation, Symptom};
+use callboard_proto::good_calls::{LIKELY, Share, USUAL_CALLS};
 pub(crate) use harm::Harm;
 use harm::{Reference, steps_since};
 

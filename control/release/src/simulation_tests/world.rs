@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::{Balancer, BalancerSettings, Outcome, PickGuard, PickRequest, Policy};
-use callboard::client::SimulatedReporter;
-use callboard::endpoint::{Clock, Ejection, Endpoint};
-use callboard::error::Rejection;
+use callboard::balance::{
+    Balancer, BalancerSettings, Clock, Ejection, Endpoint, Outcome, PickGuard, PickRequest, Policy,
+};
 use callboard::http::StatusCode;
+use callboard::internal::{PickGuardExt as _, Rejection, SimulatedReporter};
 use callboard::watch::Snapshot;
 use callboard_proto::api::traffic::{ComparedService, EdgeState, TrafficSummary};
 use fastrand::Rng;

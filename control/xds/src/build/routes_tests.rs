@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard::call::route::{self, CallView, Rules};
+use callboard::call::route::CallView;
+use callboard::internal::route;
+use callboard::internal::route::Rules;
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest};
 use callboard_proto::config_entry::chain::Entries;
 use callboard_proto::config_entry::compile::{CompileRequest, compile};

@@ -9,7 +9,6 @@ mod login;
 mod policy;
 mod token;
 
-pub use crate::compat::acl::*;
 pub use common::{
     Authorization, HIDDEN, Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateShown,
     TemplateVariables, TemplatedPolicy, parse_timestamp, timestamp,

@@ -107,17 +107,6 @@ impl CallRoute {
         route
     }
 
-    /// Keeps two segments of the path.
-    #[deprecated = "`new` has replaced the values already"]
-    #[must_use]
-    pub fn shortened(&self) -> Self {
-        let mut slashes = (0..self.len).filter(|at| self.bytes[usize::from(*at)] == b'/');
-        Self {
-            len: slashes.nth(2).unwrap_or(self.len),
-            ..*self
-        }
-    }
-
     fn of_method(method: &str) -> Self {
         let method = method.as_bytes();
         let is_usual = (1..=METHOD_BYTES).contains(&method.len())
@@ -132,7 +121,6 @@ impl CallRoute {
     }
 
     /// Returns its text.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {

@@ -3,7 +3,7 @@
 
 use callboard_proto::api::traffic::{CallRoute, RouteCalls, UsualCalls};
 
-use crate::good_calls::{Outcomes, Usual};
+use callboard_proto::good_calls::{Outcomes, Usual};
 
 /// The maximum number of routes. The one that has not responded longest makes room for another.
 const ROUTES_MAX: usize = 64;

@@ -10,7 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::routing::{any, get, post};
 use callboard::axum::serve;
-use callboard::load::{PACKET_LEN, PROBE_META, Packet};
+use callboard::internal::load::{PACKET_LEN, PROBE_META, Packet};
 use callboard::testing::{Fault, Registry, State};
 use callboard::{Drain, Service};
 use callboard_proto::CheckStatus;

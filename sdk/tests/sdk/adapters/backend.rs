@@ -11,9 +11,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::Balancer;
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Balancer, Endpoint};
+use callboard::watch::Catalog;
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame};
 use hyper::body::Incoming;

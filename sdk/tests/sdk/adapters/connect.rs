@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::balance::{PickRequest, Policy};
-use callboard::connect::{ConnectSettings, Connector};
-use callboard::tower::{Reason, RetryBudget};
+use callboard::call::{ConnectSettings, Connector, Reason, RetryBudget};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use callboard::balance::Policy;
 use callboard::call::HttpSettings;
-use callboard::request::RequestBuilder;
+use callboard::http::RequestBuilder;
 use callboard::testing::Registry;
 use callboard::{Service, ServiceClient};
 use http::{Response, Version};

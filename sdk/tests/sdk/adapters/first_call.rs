@@ -102,7 +102,7 @@ async fn by_tower(client: &Client, service: &str) -> String {
     use tower::{Layer, ServiceExt, service_fn};
 
     let maker = service_fn(
-        async |endpoint: std::sync::Arc<callboard::endpoint::Endpoint>| {
+        async |endpoint: std::sync::Arc<callboard::balance::Endpoint>| {
             let id = endpoint.id().to_owned();
             Ok::<_, std::io::Error>(service_fn(move |path| {
                 std::future::ready(Ok::<_, std::io::Error>(format!("{path} {id}")))
@@ -138,29 +138,6 @@ first_calls! {
 first_calls! { the_connector_for_hyper_waits_and_follows_rules: by_hyper }
 first_calls! { the_middleware_for_reqwest_waits_and_follows_rules: by_reqwest }
 first_calls! { the_layer_for_tower_waits_and_follows_rules: by_tower }
-
-#[tokio::test]
-#[allow(deprecated, reason = "the resolver must keep working")]
-async fn the_resolver_for_reqwest_waits() {
-    let (registry, _) = registry().await;
-    let client = registry.client().unwrap();
-    let resolver = callboard::reqwest::Resolver::new(&client);
-    let web = reqwest::Client::builder()
-        .dns_resolver(resolver)
-        .build()
-        .unwrap();
-    assert!(
-        web.get("http://users/a")
-            .send()
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap()
-            .starts_with("GET /a")
-    );
-    client.shutdown().await;
-}
 
 #[tokio::test]
 async fn the_channel_for_tonic_waits_and_follows_rules() {

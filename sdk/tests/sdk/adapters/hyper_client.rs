@@ -1,8 +1,8 @@
 //! The client of hyper-util with the connector.
 
 use bytes::Bytes;
+use callboard::Directory;
 use callboard::balance::Policy;
-use callboard::directory::Directory;
 use callboard::hyper::Connector;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;

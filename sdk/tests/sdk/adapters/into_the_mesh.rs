@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use axum::Router;
 use callboard::axum::{Serving, serve};
-use callboard::balance::Policy;
+use callboard::balance::{Endpoint, Policy};
 use callboard::call::HttpService;
-use callboard::endpoint::Endpoint;
-use callboard::error::{Cause, chain};
+use callboard::internal::chain;
 use callboard::reqwest::Balance;
 use callboard::testing::Registry;
 use callboard::tower::BalanceLayer;
-use callboard::{Client, ServiceClient};
+use callboard::{Cause, Client, ServiceClient};
 use http::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::balance::{PickRequest, Policy};
-use callboard::connect::{ConnectSettings, Connector};
+use callboard::call::{ConnectSettings, Connector};
 use callboard::http::{Dialer, memory};
 use callboard::testing::Registry;
 use callboard::{CheckStatus, Client};

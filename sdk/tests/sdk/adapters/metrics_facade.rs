@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use callboard::balance::{PickRequest, Policy};
-use callboard::endpoint::{Health, Outcome};
+use callboard::balance::{Health, Outcome, PickRequest, Policy};
+use callboard::internal::Reporter;
 use callboard::metrics::{
     ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT,
-    OUTCOMES_FAILED, PICKS, PLAINTEXT, RESPONSES, RETRIES, Reporter, SERVER_DURATION,
-    SERVER_REQUESTS, SNAPSHOT_AGE, TRIES_FAILED,
+    OUTCOMES_FAILED, PICKS, PLAINTEXT, RESPONSES, RETRIES, SERVER_DURATION, SERVER_REQUESTS,
+    SNAPSHOT_AGE, TRIES_FAILED,
 };
 use callboard::tower::HttpService;
 use http::Request;

@@ -1,7 +1,8 @@
 //! A recorder of the current `metrics` crate gets the metrics too. `metrics_facade` has one of 0.24.
 
 use callboard::balance::{Endpoint, Policy};
-use callboard::metrics::{ENDPOINTS, PICKS, Reporter};
+use callboard::internal::Reporter;
+use callboard::metrics::{ENDPOINTS, PICKS};
 use callboard::watch::Catalog;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use parking_lot::Mutex;

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard::Directory;
 use callboard::balance::{Policy, hash};
-use callboard::catalog::Catalog;
-use callboard::directory::Directory;
+use callboard::call::{Reason, RetryBudget};
 use callboard::reqwest::Balance;
-use callboard::tower::{HashKey, Reason, RetryBudget};
+use callboard::tower::HashKey;
+use callboard::watch::Catalog;
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use crate::adapters::backend::{
-    Frames, catalog, closed_port, echo, failures, in_flight, server, until,
-};
+use crate::adapters::backend::{Frames, catalog, closed_port, echo, failures, in_flight, server};
 
 fn round_robin(catalog: &Catalog) -> Directory {
     Directory::from(catalog).settings(Policy::RoundRobin)
@@ -26,7 +25,7 @@ fn client(balance: Balance) -> ClientWithMiddleware {
         .build()
 }
 
-fn call_error(error: Error) -> callboard::tower::CallError {
+fn call_error(error: Error) -> callboard::call::CallError {
     let Error::Middleware(error) = error else {
         panic!("{error}")
     };
@@ -257,50 +256,4 @@ async fn a_hash_key_selects_an_endpoint_and_other_hosts_are_not_balanced() {
             .unwrap(),
         format!("GET /out {}", backends[0].0)
     );
-}
-
-#[tokio::test]
-#[allow(deprecated, reason = "the resolver must keep working")]
-async fn the_resolver_offers_endpoints_with_their_ports() {
-    let (address, received) = echo().await;
-    let catalog = catalog(&[closed_port(), address]);
-    let client = reqwest::Client::builder()
-        .dns_resolver(callboard::reqwest::Resolver::new(round_robin(&catalog)))
-        .build()
-        .unwrap();
-    for _ in 0..4 {
-        assert_eq!(
-            client
-                .get("http://users/a")
-                .send()
-                .await
-                .unwrap()
-                .text()
-                .await
-                .unwrap(),
-            "GET /a users"
-        );
-    }
-    assert_eq!(received.counts(), (1, 4), "a pooled connection is reused");
-    let url = format!("http://users:{}/b", address.port());
-    assert_eq!(
-        client.get(&url).send().await.unwrap().status(),
-        200,
-        "a port in the URL is used"
-    );
-    catalog.set("users", []);
-    let client = reqwest::Client::builder()
-        .dns_resolver(callboard::reqwest::Resolver::new(&catalog))
-        .build()
-        .unwrap();
-    let error = client.get("http://users/").send().await.unwrap_err();
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    assert!(
-        cause.to_string().contains("no endpoint of users to call"),
-        "{cause}"
-    );
-    until(|| in_flight(&catalog.balancer("users", Policy::RoundRobin)) == 0).await;
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::routing::get;
+use callboard::axum::Serve;
 use callboard::balance::Policy;
 use callboard::call::TIMEOUT;
 use callboard::testing::Registry;
-use callboard::tonic::{Channel, Serve, Serving};
+use callboard::tonic::{Channel, Serving};
 use callboard::{Client, Drain, Service};
 use http::{HeaderMap, Request};
 use tokio::net::{TcpListener, TcpStream};
@@ -195,8 +196,8 @@ async fn a_timeout_that_a_grpc_server_reports_is_not_one_of_its_check() {
         ..CheckRequest::default()
     };
     let definition = check.definition();
-    let context = callboard::check::Context::new();
-    let (report, cause) = callboard::check::probe_with_cause(&definition.unwrap(), &context).await;
+    let context = callboard::server::check::Context::new();
+    let report = callboard::internal::check::probe(&definition.unwrap(), &context).await;
     assert!(report.output.contains("deadline exceeded"), "{report:?}");
-    assert_eq!(cause, Cause::Other);
+    assert_eq!(report.cause, Cause::Other);
 }

@@ -9,6 +9,7 @@ use axum::routing::get;
 use callboard::balance::{Balancer, Policy};
 use callboard::call::{HttpService, HttpSettings, Reason};
 use callboard::http::{Dialer, Protocol, memory};
+use callboard::internal::HttpServiceExt as _;
 use callboard::testing::Registry;
 use callboard::tonic::Channel;
 use futures_util::future::join_all;

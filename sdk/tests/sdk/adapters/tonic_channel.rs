@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use callboard::balance::Policy;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Endpoint, Policy};
+use callboard::call::{CallError, HttpSettings};
 use callboard::tonic::Channel;
-use callboard::tower::{CallError, HttpSettings};
 use http::{HeaderMap, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;

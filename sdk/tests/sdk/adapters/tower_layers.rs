@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::Bytes;
-use callboard::balance::Policy;
-use callboard::endpoint::Endpoint;
+use callboard::balance::{Endpoint, Policy};
 use callboard::registration::InFlight;
 use callboard::tower::{BalanceLayer, Discovery, FlightLayer};
 use http::{Request, Response};
@@ -236,7 +235,7 @@ async fn discovery_reports_only_changes() {
     next[0] = next[0].clone().weighted(7, 1);
     next[1] = next[1]
         .clone()
-        .with_health(callboard::endpoint::Health::Critical);
+        .with_health(callboard::balance::Health::Critical);
     catalog.set("users", next);
     assert_eq!(
         changes(2).await,

@@ -21,9 +21,9 @@ async fn refusing(reason: Undelivered) -> (SocketAddr, Received) {
 
 mod through_reqwest {
     use bytes::Bytes;
+    use callboard::Directory;
     use callboard::balance::Policy;
     use callboard::call::UNDELIVERED;
-    use callboard::directory::Directory;
     use callboard::reqwest::Balance;
     use http_body_util::{BodyExt, Full};
     use hyper_util::rt::TokioIo;

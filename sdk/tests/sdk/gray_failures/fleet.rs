@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::Client;
-use callboard::balance::{Balancer, Policy};
+use callboard::balance::{Balancer, Endpoint, Policy};
 use callboard::call::HttpSettings;
-use callboard::endpoint::Endpoint;
 use callboard::http::{Dialer, PoolSettings, Protocol, memory};
 use callboard::testing::Registry;
 use callboard::tower::BalanceLayer;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use callboard::balance::{PickRequest, Policy};
-use callboard::endpoint::Outcome;
+use callboard::balance::{Outcome, PickRequest, Policy};
+use callboard::internal::SnapshotExt as _;
 use callboard_proto::CheckId;
 use callboard_proto::check::CALLERS_VERDICT;
 use tokio::task::JoinSet;

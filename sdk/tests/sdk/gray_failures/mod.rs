@@ -14,6 +14,7 @@ mod zones;
 
 use std::time::Duration;
 
+use callboard::internal::SnapshotExt as _;
 use fleet::{BAD_PATH, Caller, Fault, Fleet, Front, LATENCY};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::{Balancer, PickRequest};
-use callboard::connect::{ConnectSettings, Connector};
-use callboard::endpoint::Outcome;
+use callboard::balance::{Balancer, Outcome, PickRequest};
+use callboard::call::{ConnectSettings, Connector};
 use callboard::http::{Dialer, memory};
+use callboard::internal::PickGuardExt as _;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;

@@ -13,10 +13,12 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::{Balancer, PickGuard, PickRequest, Policy};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Clock, Ejection, Endpoint, EndpointKey, Load, Outcome};
-use callboard::load::admits;
+use callboard::balance::{
+    Balancer, Clock, Ejection, Endpoint, EndpointKey, Load, Outcome, PickGuard, PickRequest, Policy,
+};
+use callboard::internal::BalancerExt as _;
+use callboard::internal::load::admits;
+use callboard::watch::Snapshot;
 use fastrand::Rng;
 
 use crate::simulation::world::exponential;

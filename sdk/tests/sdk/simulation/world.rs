@@ -11,10 +11,14 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::balance::{Balancer, PickGuard, PickRequest, Policy, ProbeTargets};
-use callboard::catalog::Snapshot;
-use callboard::endpoint::{Clock, Ejection, Endpoint, Load, Outcome};
-use callboard::load::{LoadReporter, Schedule, Serving};
+use callboard::balance::{
+    Balancer, Clock, Ejection, Endpoint, Load, Outcome, PickGuard, PickRequest, Policy,
+};
+use callboard::internal::balance::ProbeTargets;
+use callboard::internal::load::Schedule;
+use callboard::internal::{BalancerExt as _, SnapshotExt as _};
+use callboard::server::load::{LoadReporter, Serving};
+use callboard::watch::Snapshot;
 use fastrand::Rng;
 
 /// The number of requests that a server processes at a time.

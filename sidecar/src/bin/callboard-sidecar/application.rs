@@ -10,8 +10,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
 
 use anyhow::Context;
-use callboard::check::open_files;
-use callboard::check::process_group::ProcessGroup;
+use callboard_process::group::ProcessGroup;
+use callboard_process::open_files;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};

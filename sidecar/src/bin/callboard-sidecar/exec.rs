@@ -33,7 +33,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     // A panic is logged. The command decides for itself what a failed call means.
     panics::watch();
     let signals = Signals::listen().context("listening for signals")?;
-    callboard::check::open_files::raise();
+    callboard_process::open_files::raise();
     let server = Server::bind(config, None, Inherited::default()).await?;
     let port = upstream_port(command, &server)?;
     let filled = placeholders::fill_in(command, port, server.environment())?;

@@ -177,7 +177,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // The sidecar starts this binary again, as the launcher of a program or as the watchdog.
-    if let Some(code) = callboard::check::open_files::launch().or_else(watchdog::run) {
+    if let Some(code) = callboard_process::open_files::launch().or_else(watchdog::run) {
         return code;
     }
 
@@ -252,7 +252,7 @@ async fn register_containers(flags: DockerFlags) -> anyhow::Result<()> {
         commit = COMMIT,
         "starting"
     );
-    callboard::check::open_files::raise();
+    callboard_process::open_files::raise();
 
     let panicked = panics::watch();
     let stop = panicked.run_until_cancelled(callboard::signal::shutdown());
@@ -336,7 +336,7 @@ fn drain(port: u16) -> anyhow::Result<()> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3600);
 
     single_thread_runtime()?.block_on(async {
-        let admin = callboard::config::ClientBuilder::default()
+        let admin = callboard::ClientBuilder::default()
             .watch_thread(false)
             .server(format!("127.0.0.1:{port}"))
             .build()?;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use callboard::http::FileVersion;
+use callboard::internal::net::FileVersion;
 use callboard_sidecar::{Config, Error, Flags};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};

@@ -52,7 +52,7 @@ pub(crate) fn start(
              such as psql or pg_dump, use `callboard-sidecar exec`"
         );
     }
-    callboard::check::open_files::raise();
+    callboard_process::open_files::raise();
 
     // This runtime carries watches, the registration and the admin port; requests have threads of
     // their own.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::Client;
+use callboard::internal::AcmeExt as _;
 use callboard::watch::{Value, WatchedValue};
 use callboard_proto::api::acme::{CaState, IssuedCertificate, StoredAcme};
 use callboard_proto::api::traffic::FailedOrder;

@@ -1,6 +1,7 @@
 //! Changes the state that the edges of one name share, by check-and-set.
 
 use callboard::Client;
+use callboard::internal::AcmeExt as _;
 use callboard_proto::api::acme::CaState;
 
 /// How often a change is tried while other writes come between.

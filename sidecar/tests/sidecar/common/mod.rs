@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
+use callboard::watch::Catalog;
 use callboard_sidecar::{
     Addresses, Config, Error, Inherited, Lifecycle, Server, Source, UpstreamConfig,
 };

@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use tokio::time::timeout;
 

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use http::Request;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use callboard::catalog::Catalog;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use ppp::v2::{Builder, Command, Protocol, Type, Version};
 use tokio::io::AsyncWriteExt as _;

@@ -11,8 +11,8 @@ mod untrusted;
 
 use std::net::SocketAddr;
 
-use callboard::catalog::Catalog;
-use callboard::endpoint::Endpoint;
+use callboard::balance::Endpoint;
+use callboard::watch::Catalog;
 use callboard_sidecar::{Config, Source};
 use tokio::net::{TcpSocket, TcpStream};
 

@@ -16,7 +16,6 @@ mod install;
 mod long;
 mod nextest;
 mod report;
-mod semver;
 mod step;
 mod steps;
 mod suites;
@@ -32,7 +31,7 @@ use steps::{INSTALL, STEPS};
 const COMMAND: &str = "cargo verify";
 
 /// Long steps that scripts may also name without `long`.
-const ALIASES: [&str; 3] = ["features", "fuzz-targets", "semver"];
+const ALIASES: [&str; 2] = ["features", "fuzz-targets"];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -7,12 +7,13 @@
 
 use std::collections::HashSet;
 
-use callboard::check::alias::{self, Aliased};
 use callboard_cluster::acl::{Access, of_check};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::definition::Probe;
 use callboard_proto::{Check, CheckStatus, InstanceId, NodeName};
 use callboard_registry::Registry;
+
+use super::alias_output::{self, Aliased};
 
 /// Stands for the name and the output of a check that the token may not read.
 const HIDDEN_NAME: &str = "(hidden)";
@@ -59,9 +60,9 @@ pub(super) fn alias_status(
     let first @ (node, instance) = target(alias)?;
     if !reader.finds(registry, first) {
         return Some(if instance.is_none() {
-            alias::follow([])
+            alias_output::follow([])
         } else {
-            alias::missing(instance.as_str(), node.as_str())
+            alias_output::missing(instance.as_str(), node.as_str())
         });
     }
 
@@ -76,9 +77,9 @@ pub(super) fn alias_status(
         }
         if !instance.is_none() && registry.instance(node, instance.as_str()).is_none() {
             return Some(if shown {
-                alias::missing(instance.as_str(), node.as_str())
+                alias_output::missing(instance.as_str(), node.as_str())
             } else {
-                alias::follow([Aliased {
+                alias_output::follow([Aliased {
                     name: HIDDEN_NAME,
                     status: CheckStatus::Critical,
                     output: HIDDEN_OUTPUT,
@@ -103,18 +104,20 @@ pub(super) fn alias_status(
     }
 
     // The status of an unreadable check counts, but its texts stay hidden.
-    Some(alias::follow(found.into_iter().map(|(check, shown)| {
-        let (name, output) = if shown {
-            (&*check.name, &*check.output)
-        } else {
-            (HIDDEN_NAME, HIDDEN_OUTPUT)
-        };
-        Aliased {
-            name,
-            status: check.status,
-            output,
-        }
-    })))
+    Some(alias_output::follow(found.into_iter().map(
+        |(check, shown)| {
+            let (name, output) = if shown {
+                (&*check.name, &*check.output)
+            } else {
+                (HIDDEN_NAME, HIDDEN_OUTPUT)
+            };
+            Aliased {
+                name,
+                status: check.status,
+                output,
+            }
+        },
+    )))
 }
 
 /// The node and instance that an alias check follows; `None` for other checks.

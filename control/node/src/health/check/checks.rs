@@ -4,8 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::check::limits::Quality;
-use callboard::check::output::clip;
+use callboard::internal::check::{Quality, clip};
 use callboard_cluster::acl::Acl;
 use callboard_cluster::ttl_timers::{self, TtlTimers};
 use callboard_cluster::{CheckTimers, Cluster, Error, HeartbeatOutcome, PresenceId};

@@ -4,10 +4,9 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use callboard::check::schedule::Reap;
-use callboard::check::ttl;
 use callboard_cluster::LeaderTerm;
 use callboard_proto::CheckStatus;
+use callboard_proto::check::TTL_EXPIRED;
 use callboard_proto::condition::{Cause, Condition};
 use callboard_proto::legacy_text::PROCESS_ENDED;
 use callboard_registry::{Command, Missing, Prune};
@@ -16,6 +15,7 @@ use tracing::{info, warn};
 
 use super::checks::State;
 use super::key::Key;
+use super::reap::Reap;
 
 /// Makes the checks critical whose timers fire now, and returns the keys of those timers.
 pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) -> Vec<Key> {
@@ -41,7 +41,7 @@ pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) 
             (Cause::ProcessEnded, PROCESS_ENDED.into())
         } else {
             let last = outputs.newest(key).unwrap_or_else(|| check.output.clone());
-            (Cause::Expired, ttl::expired(&last).into())
+            (Cause::Expired, expired_output(&last).into())
         };
         outputs.remove(key);
 
@@ -71,6 +71,15 @@ pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) 
         }
     }
     fired
+}
+
+/// Returns the output of an expired check; `last` is its previous output.
+fn expired_output(last: &str) -> String {
+    if last.is_empty() {
+        TTL_EXPIRED.into()
+    } else {
+        format!("{TTL_EXPIRED} (last output before timeout follows): {last}")
+    }
 }
 
 /// Deregisters the instances with a check that has been critical for too long.

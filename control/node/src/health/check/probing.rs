@@ -1,6 +1,7 @@
 //! The task that probes one check, and passes its results to the watcher.
 
-use callboard::check::{CheckResult, Context, Runner};
+use callboard::internal::check::{CheckResult, Runner};
+use callboard::server::check::Context;
 use callboard_proto::condition::Cause;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckDefinition, CheckStatus};
@@ -10,6 +11,7 @@ use tracing::warn;
 
 use super::finding::Finding;
 use super::key::Key;
+use super::script_run::Script;
 
 /// The maximum number of results that wait to be written. A result beyond this is dropped; the next
 /// run of the check repeats it.
@@ -20,6 +22,7 @@ pub(super) const VERDICTS_MAX: usize = 4096;
 pub(super) struct ProbeTask {
     pub(super) key: Key,
     pub(super) definition: CheckDefinition,
+    pub(super) script: Option<Script>,
     pub(super) context: Context,
     pub(super) status: CheckStatus,
     pub(super) output: Text,
@@ -33,7 +36,14 @@ pub(super) struct ProbeTask {
 impl ProbeTask {
     /// Probes until `end` is cancelled.
     pub(super) async fn run(self) {
-        let mut runner = match Runner::new(self.definition, self.context, self.status) {
+        let runner = match self.script {
+            Some(script) => {
+                let run = move || script.clone().run();
+                Ok(Runner::of_function(self.definition, run, self.status))
+            }
+            None => Runner::new(self.definition, self.context, self.status),
+        };
+        let mut runner = match runner {
             Ok(runner) => runner.with_output(self.output).with_cause(self.cause),
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
@@ -44,13 +54,13 @@ impl ProbeTask {
             runner = runner.with_port(port);
         }
 
-        let sink = |result, cause| pass_on(&self.results, &self.key, result, cause);
-        runner.run_with_causes(sink, self.end).await;
+        let sink = |result| pass_on(&self.results, &self.key, result);
+        runner.run(sink, self.end).await;
     }
 }
 
-fn pass_on(results: &mpsc::Sender<(Key, Finding)>, key: &Key, result: CheckResult, cause: Cause) {
-    let finding = Finding::of_probe(result.status, result.output, cause);
+fn pass_on(results: &mpsc::Sender<(Key, Finding)>, key: &Key, result: CheckResult) {
+    let finding = Finding::of_probe(result.status, result.output, result.cause);
     if results.try_send((key.clone(), finding)).is_err() {
         warn!(
             node = %key.0,

@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard::check::Context;
-use callboard::check::schedule::Reap;
+use callboard::server::check::Context;
 use callboard_cluster::ttl_timers::sleep_until;
 use callboard_cluster::{Cluster, Error, LeaderTerm};
 use callboard_common::child_process::TOKEN_VARIABLES;
@@ -34,6 +33,8 @@ use super::key::{Key, key_of, ttl_of};
 use super::last_heartbeat;
 use super::owner::Owners;
 use super::probing::{ProbeTask, VERDICTS_MAX};
+use super::reap::Reap;
+use super::script_run::Script;
 
 /// How often a server looks whether it must take over the checks of one that is cut off.
 const CUT_OFF_LOOK: Duration = Duration::from_secs(2);
@@ -328,10 +329,10 @@ impl Watcher {
         stop: &CancellationToken,
     ) {
         // A script that was registered through the API must not get this node's tokens.
-        let context = if self.checks.shared.scripts.is_own(check) {
-            self.context.clone()
+        let hidden = if self.checks.shared.scripts.is_own(check) {
+            &[]
         } else {
-            self.context.clone().without_variables(TOKEN_VARIABLES)
+            TOKEN_VARIABLES
         };
 
         let cluster = &self.checks.shared.cluster;
@@ -341,8 +342,9 @@ impl Watcher {
         let end = stop.child_token();
         let probing = ProbeTask {
             key: key.clone(),
+            script: Script::of(&definition, hidden),
             definition,
-            context,
+            context: self.context.clone(),
             status: check.status,
             output: check.output.clone(),
             cause: row

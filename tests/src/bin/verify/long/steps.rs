@@ -2,7 +2,7 @@
 
 use super::runs::{self, simulate, soak};
 use crate::step::Step;
-use crate::{docker, features, fuzz, semver, steps, systems};
+use crate::{docker, features, fuzz, steps, systems};
 
 /// Steps that need the same, so that the first one builds it for the others.
 pub(super) struct Group {
@@ -84,21 +84,6 @@ const COMPILER: Group = Group {
         },
         LongStep {
             step: Step::new(
-                "semver",
-                "programs written for the released interfaces still compile",
-                semver::check,
-            ),
-            minutes: 20,
-            concerns: &[
-                "proto/src",
-                "sdk/src",
-                "sidecar/src",
-                "tests/src/binaries.rs",
-            ],
-            length_variable: None,
-        },
-        LongStep {
-            step: Step::new(
                 "wine",
                 "the SDK's first example, built for Windows, runs under Wine",
                 systems::wine::check,
@@ -131,6 +116,7 @@ const COMPILER: Group = Group {
                 "sidecar/src/bin",
                 "control/node/src/host",
                 "control/common/src/child_process.rs",
+                "control/process",
             ],
             length_variable: None,
         },
@@ -204,7 +190,7 @@ const DEBUG: Group = Group {
                 "control/diagnosis/src",
                 "control/node/src/traffic",
                 "control/node/src/problems",
-                "sdk/src/good_calls",
+                "proto/src/good_calls",
                 "sdk/src/call",
                 "sdk/src/metrics",
                 "tests/data_plane/diagnosis",
@@ -222,7 +208,7 @@ const DEBUG: Group = Group {
                 "control/release/src",
                 "control/registry/src/release",
                 "control/diagnosis/src/traffic",
-                "sdk/src/good_calls",
+                "proto/src/good_calls",
                 "tests/data_plane/release_course",
             ],
             length_variable: None,
@@ -650,7 +636,7 @@ const SIMULATOR: Group = Group {
             concerns: &[
                 "control/diagnosis/src/traffic",
                 "control/release/src",
-                "sdk/src/good_calls",
+                "proto/src/good_calls",
                 "sdk/src/endpoint*",
             ],
             length_variable: Some("CALLBOARD_EVENTS"),

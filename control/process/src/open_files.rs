@@ -17,8 +17,19 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::Command;
 use tracing::warn;
 
-use crate::system::{OPEN_FILES_MAX, THIS_BINARY};
-
+/// The running binary, even after an upgrade has replaced its file. Only Linux has such a path.
+const THIS_BINARY: Option<&str> = if cfg!(target_os = "linux") {
+    Some("/proc/self/exe")
+} else {
+    None
+};
+/// `OPEN_MAX` of macOS, which may refuse a higher soft limit although it reports no hard one. On
+/// Linux, only the hard limit bounds the soft one.
+const OPEN_FILES_MAX: Option<u64> = if cfg!(target_os = "linux") {
+    None
+} else {
+    Some(10_240)
+};
 /// The name under which this binary only starts another program.
 const LAUNCHER: &str = "callboard-launcher";
 /// The exit code of shells for a program that cannot be executed.

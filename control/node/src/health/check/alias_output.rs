@@ -5,18 +5,17 @@ use callboard_proto::CheckStatus;
 
 /// A check of the mirrored instance or of its node.
 #[derive(Debug, Clone, Copy)]
-pub struct Aliased<'a> {
+pub(super) struct Aliased<'a> {
     /// Its name, for operators.
-    pub name: &'a str,
+    pub(super) name: &'a str,
     /// Its status.
-    pub status: CheckStatus,
+    pub(super) status: CheckStatus,
     /// Its latest output.
-    pub output: &'a str,
+    pub(super) output: &'a str,
 }
 
 /// Returns the worst status of the checks, with the output of the first check that has it.
-#[must_use]
-pub fn follow<'a>(checks: impl IntoIterator<Item = Aliased<'a>>) -> (CheckStatus, String) {
+pub(super) fn follow<'a>(checks: impl IntoIterator<Item = Aliased<'a>>) -> (CheckStatus, String) {
     let mut worst: Option<Aliased<'a>> = None;
     for check in checks {
         if worst.is_none_or(|worst| check.status > worst.status) {
@@ -37,8 +36,7 @@ pub fn follow<'a>(checks: impl IntoIterator<Item = Aliased<'a>>) -> (CheckStatus
 }
 
 /// Returns the result while the mirrored instance is not registered.
-#[must_use]
-pub fn missing(instance: &str, node: &str) -> (CheckStatus, String) {
+pub(super) fn missing(instance: &str, node: &str) -> (CheckStatus, String) {
     (
         CheckStatus::Critical,
         format!("Service {instance} could not be found on node {node}"),

@@ -1,7 +1,7 @@
 //! Calls by their duration, from which percentiles are read.
 
-use callboard_proto::api::traffic::latencies::{BUCKETS, beginning_us, bucket};
-use callboard_proto::api::traffic::{BOUNDS_US, Durations, RouteCalls};
+use crate::api::traffic::latencies::{BUCKETS, beginning_us, bucket};
+use crate::api::traffic::{BOUNDS_US, Durations, RouteCalls};
 
 /// The buckets that have calls, in the order of their numbers. The numbers from [`BUCKETS`] on are
 /// the wide buckets of reporters that send only `Durations`.

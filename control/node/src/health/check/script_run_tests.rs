@@ -12,7 +12,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, Limits, Probe, Thresholds};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::check::{Context, Report, probe};
+use super::{Report, Script};
 
 fn definition(args: &[&str], timeout: Duration, output_max: usize) -> CheckDefinition {
     CheckDefinition {
@@ -28,12 +28,12 @@ fn definition(args: &[&str], timeout: Duration, output_max: usize) -> CheckDefin
     }
 }
 
+async fn run(definition: &CheckDefinition) -> Report {
+    Script::of(definition, &[]).unwrap().run().await
+}
+
 async fn sh(script: &str, timeout: Duration) -> Report {
-    probe(
-        &definition(&["sh", "-c", script], timeout, 64),
-        &Context::new(),
-    )
-    .await
+    run(&definition(&["sh", "-c", script], timeout, 64)).await
 }
 
 #[track_caller]
@@ -59,9 +59,9 @@ async fn the_exit_code_is_the_status() {
     );
     let absent = definition(&["/nonexistent/program"], Duration::ZERO, 64);
     let expected = "running /nonexistent/program: no such file or directory";
-    is(probe(&absent, &Context::new()).await, Critical, expected);
+    is(run(&absent).await, Critical, expected);
     is(
-        probe(&definition(&[], Duration::ZERO, 64), &Context::new()).await,
+        run(&definition(&[], Duration::ZERO, 64)).await,
         Critical,
         "the script has no program",
     );

@@ -4,7 +4,7 @@
 //! not become usual. The leader learns for all processes of a caller together. Each process learns
 //! too, and tells a leader that knows less, as after an election.
 
-use callboard_proto::api::traffic::{RouteCalls, UsualCalls};
+use crate::api::traffic::{RouteCalls, UsualCalls};
 
 use super::comparison::{Comparison, LIKELY, Share};
 use super::histogram::Histogram;

@@ -1,0 +1,179 @@
+//! The internal methods of the client and its builder. Each calls the method of the same name.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_proto::api::traffic::{EdgeState, ProcessExit};
+use http::Method;
+
+use crate::call::served::ServedLog;
+use crate::call::stats::CallTotals;
+use crate::client::Client;
+use crate::error::Error;
+use crate::net::Address;
+use crate::registration::Registered;
+use crate::registry::ApiResponse;
+use crate::watch::declarations::Declarations;
+#[cfg(feature = "tls")]
+use {
+    crate::config::ClientBuilder,
+    crate::watch::{Value, WatchedValue},
+    callboard_proto::Index,
+    callboard_proto::api::acme::{AcmeState, StoredAcme},
+};
+
+/// What the sidecar reports through its [`Client`], and how commands reach other servers.
+pub trait ClientExt {
+    /// Follows what services declare in `service-defaults`.
+    fn declarations(&self) -> Declarations;
+
+    /// Returns a log for the calls that an instance of `service` serves.
+    fn served_log<'a>(
+        &self,
+        service: &str,
+        health_paths: impl IntoIterator<Item = &'a str>,
+    ) -> Arc<ServedLog>;
+
+    /// Includes counters of the calls to a service in the traffic summaries.
+    fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>);
+
+    /// Tells the registry the state of an edge with each traffic summary.
+    fn report_edge(&self, state: EdgeState);
+
+    /// Reports even without calls, so that the registry misses this process.
+    fn report_presence(&self);
+
+    /// Names the instance that [`Self::report_exit`] is about.
+    fn report_instance(&self, registered: &Registered);
+
+    /// Says in the last summary how this process or its application has ended.
+    fn report_exit(&self, exit: ProcessExit);
+
+    /// Returns the configured servers of the registry.
+    fn servers(&self) -> &[Address];
+
+    /// Returns a new client with the same settings, for other servers.
+    fn with_servers(&self, servers: Vec<String>) -> Result<Client, Error>;
+
+    /// Sends a request with another token than the client's.
+    fn request_as(
+        &self,
+        token: &str,
+        method: Method,
+        target: &str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<ApiResponse, Error>>;
+}
+
+impl ClientExt for Client {
+    fn declarations(&self) -> Declarations {
+        self.declarations()
+    }
+
+    fn served_log<'a>(
+        &self,
+        service: &str,
+        health_paths: impl IntoIterator<Item = &'a str>,
+    ) -> Arc<ServedLog> {
+        self.served_log(service, health_paths)
+    }
+
+    fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
+        self.summarize(service, totals)
+    }
+
+    fn report_edge(&self, state: EdgeState) {
+        self.report_edge(state)
+    }
+
+    fn report_presence(&self) {
+        self.report_presence()
+    }
+
+    fn report_instance(&self, registered: &Registered) {
+        self.report_instance(registered)
+    }
+
+    fn report_exit(&self, exit: ProcessExit) {
+        self.report_exit(exit)
+    }
+
+    fn servers(&self) -> &[Address] {
+        self.servers()
+    }
+
+    fn with_servers(&self, servers: Vec<String>) -> Result<Client, Error> {
+        self.with_servers(servers)
+    }
+
+    fn request_as(
+        &self,
+        token: &str,
+        method: Method,
+        target: &str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<ApiResponse, Error>> {
+        self.request_as(token, method, target, body, timeout)
+    }
+}
+
+/// What an edge stores in the registry for ACME.
+#[cfg(feature = "tls")]
+pub trait AcmeExt {
+    /// Reads the state; none if the registry has no place for it.
+    fn acme_state(&self, edge: &str) -> impl Future<Output = Result<Option<StoredAcme>, Error>>;
+
+    /// Replaces the state if its index is still `cas`, and returns whether it was.
+    fn replace_acme_state(
+        &self,
+        edge: &str,
+        state: &AcmeState,
+        cas: Index,
+    ) -> impl Future<Output = Result<bool, Error>>;
+
+    /// Watches the state, and keeps it in the cache.
+    fn watch_acme_state(&self, edge: &str) -> Result<WatchedValue<Value<StoredAcme>>, Error>;
+}
+
+#[cfg(feature = "tls")]
+impl AcmeExt for Client {
+    fn acme_state(&self, edge: &str) -> impl Future<Output = Result<Option<StoredAcme>, Error>> {
+        self.acme_state(edge)
+    }
+
+    fn replace_acme_state(
+        &self,
+        edge: &str,
+        state: &AcmeState,
+        cas: Index,
+    ) -> impl Future<Output = Result<bool, Error>> {
+        self.replace_acme_state(edge, state, cas)
+    }
+
+    fn watch_acme_state(&self, edge: &str) -> Result<WatchedValue<Value<StoredAcme>>, Error> {
+        self.watch_acme_state(edge)
+    }
+}
+
+/// What a diagnosis of TLS needs of a [`ClientBuilder`].
+#[cfg(feature = "tls")]
+pub trait ClientBuilderExt {
+    /// Returns the certificates that a server presents, in DER and not verified.
+    fn presented_certificates(
+        &self,
+        server: &Address,
+    ) -> impl Future<Output = std::io::Result<Vec<Vec<u8>>>>;
+}
+
+#[cfg(feature = "tls")]
+impl ClientBuilderExt for ClientBuilder {
+    fn presented_certificates(
+        &self,
+        server: &Address,
+    ) -> impl Future<Output = std::io::Result<Vec<Vec<u8>>>> {
+        self.presented_certificates(server)
+    }
+}

@@ -1,0 +1,19 @@
+//! What a server does beside its registration: report its load, limit its requests, check its
+//! health. The adapters for axum and tonic do the first two by themselves.
+
+/// What the checks of [`crate::registration::InProcessCheck::defined`] share.
+#[cfg(feature = "check")]
+pub mod check {
+    pub use crate::check::Context;
+}
+
+/// Measures the load of a server, and reports it to callers in a header of each response.
+pub mod load {
+    pub use crate::load::{LoadReporter, ReportLoad, ReportLoadLayer, ReportedBody, Serving};
+}
+
+/// Limits the rate of the requests that an instance serves.
+#[doc = page!("docs/rate-limits.md")]
+pub mod rate_limit {
+    pub use crate::rate_limit::{RateLimit, RateLimitLayer, RateLimiter};
+}
