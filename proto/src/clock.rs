@@ -25,16 +25,7 @@ pub fn ahead_of_date(date: &str, now: SystemTime) -> Option<i64> {
 /// section 5.6.7).
 #[must_use]
 pub fn parse_date(text: &str) -> Option<i64> {
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let mut words = text.split_once(", ")?.1.split(' ');
-    let day = words.next()?;
-    let month = words.next()?;
-    let month = MONTHS.iter().position(|name| *name == month)? + 1;
-    let year = words.next()?;
-    let time = words.next()?;
-    seconds(humantime::parse_rfc3339(&format!("{year}-{month:02}-{day}T{time}Z")).ok()?)
+    seconds(httpdate::parse_http_date(text).ok()?)
 }
 
 /// Describes a difference, to be followed by the other clock: `5 minutes behind`.

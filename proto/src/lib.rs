@@ -14,6 +14,7 @@
 //! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know
 //!   them;
 //! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
+//! - [`rfc3339`]: times as text;
 //! - [`filter`]: the `?filter=` language;
 //! - [`hcl`]: the language of configuration files and rules;
 //! - [`subdomain`]: the grammar of names such as `v1.web.service.consul`;
@@ -61,6 +62,8 @@ pub mod position;
 #[cfg(feature = "server")]
 pub mod prepared;
 pub mod prometheus;
+#[cfg(feature = "rfc3339")]
+pub mod rfc3339;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use callboard_cluster::acl::now;
 use callboard_proto::NodeName;
-use callboard_proto::api::acl::timestamp;
+use callboard_proto::rfc3339;
 use callboard_proto::text::Text;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -151,7 +151,7 @@ impl AuditLog {
         let (done, waiting) = oneshot::channel();
         let queued = QueuedLine {
             line: StampedLine {
-                time: timestamp(now()),
+                time: rfc3339::format_nanos(now()),
                 line,
                 lost,
             },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_common::responses::datacenters::{DatacenterReport, LinkState, Promotion};
-use callboard_common::text::timestamp::age;
+use callboard_common::text::age::age;
 use clap::{Args, Subcommand};
 use http::Method;
 

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use callboard_common::target::Target;
 use callboard_proto::acl::rows::{ANONYMOUS, MANAGEMENT};
 use callboard_proto::api::acl::HIDDEN;
+use callboard_proto::rfc3339;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use time::format_description::well_known::Rfc3339;
@@ -337,7 +338,7 @@ fn unreadable(id: &str) -> String {
 /// Adds a token in the form in which it is copied and compared.
 fn put_token(contents: &mut RegistryContents, token: &Value) {
     let id = text(token, "AccessorID");
-    let expires = OffsetDateTime::parse(&text(token, "ExpirationTime"), &Rfc3339).ok();
+    let expires = rfc3339::parse(&text(token, "ExpirationTime")).ok();
     // A registry lists an expired token until it removes it; such a token is not copied. The year 1
     // is Go's zero time, which means no expiry.
     if expires.is_some_and(|time| time.year() > 1 && time <= OffsetDateTime::now_utc()) {

@@ -14,8 +14,8 @@ use callboard_cluster::{Cluster, acl};
 use callboard_common::consul::VERSION;
 use callboard_common::private_files;
 use callboard_common::responses::snapshots::SnapshotReport;
-use callboard_common::text::timestamp::rfc3339;
 use callboard_proto::api::query::Consistency;
+use callboard_proto::rfc3339;
 use callboard_registry::{Registry, snapshot};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -196,7 +196,8 @@ impl Series {
             .recursive(true)
             .mode(0o700)
             .create(&self.directory)?;
-        let time = rfc3339(acl::now().as_secs().cast_signed()).replace(['-', ':'], "");
+        let time =
+            rfc3339::format_seconds(acl::now().as_secs().cast_signed()).replace(['-', ':'], "");
         let path = self
             .directory
             .join(format!("{}{time}.{COMPLETE}", self.prefix));

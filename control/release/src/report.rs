@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use callboard_common::responses::release::{
     ReleaseClock, ReleaseDecision, ReleaseReport, VersionFigures,
 };
-use callboard_common::text::timestamp::rfc3339;
+use callboard_proto::rfc3339;
 use callboard_registry::{Decision, Figures, Registry, Tally};
 
 use crate::compat;
@@ -70,7 +70,8 @@ fn shown_decision(release: &Release, decision: Decision) -> ReleaseDecision {
         percent: decision.percent,
         reason: decision.reason,
         cause: decision.cause,
-        time: (decision.time_ms > 0).then(|| rfc3339((decision.time_ms / 1000).cast_signed())),
+        time: (decision.time_ms > 0)
+            .then(|| rfc3339::format_seconds((decision.time_ms / 1000).cast_signed()).into()),
     }
 }
 

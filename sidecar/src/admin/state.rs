@@ -4,10 +4,11 @@
 use std::fmt::Write as _;
 
 use callboard::mesh::Certificate;
+use callboard_proto::rfc3339;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::edge::certificates::{self, timestamp};
+use crate::edge::certificates::{self};
 use crate::telemetry::metrics::InstanceView;
 use crate::upstreams::targets::TargetState;
 use crate::upstreams::upstream::Upstream;
@@ -72,8 +73,8 @@ impl From<&certificates::Certificate> for CertificateState {
         CertificateState {
             name: certificate.names.join(" "),
             issuer: certificate.issuer.clone(),
-            valid_after: timestamp(certificate.not_before),
-            valid_before: timestamp(certificate.not_after),
+            valid_after: rfc3339::format_seconds(certificate.not_before),
+            valid_before: rfc3339::format_seconds(certificate.not_after),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use callboard_proto::rfc3339;
 use rustix::process::Signal;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
@@ -145,5 +146,6 @@ fn signal_number(name: &str) -> Option<i32> {
 }
 
 fn timestamp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {
-    humantime::parse_rfc3339(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    let time = rfc3339::parse(&String::deserialize(deserializer)?);
+    time.map(SystemTime::from).map_err(serde::de::Error::custom)
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use callboard_proto::rfc3339;
 use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider};
@@ -205,7 +206,7 @@ impl Certificates {
                 tracing::info!(
                     names = certificate.names.join(" "),
                     file = %certificate.path.display(),
-                    until = timestamp(certificate.not_after),
+                    until = rfc3339::format_seconds(certificate.not_after),
                     "using a certificate"
                 );
             }
@@ -419,10 +420,4 @@ impl ResolvesServerCert for Certificates {
 pub(super) fn now() -> i64 {
     let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     elapsed.as_secs().cast_signed()
-}
-
-/// Formats a time of a certificate as in RFC 3339.
-pub(crate) fn timestamp(seconds: i64) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.max(0).cast_unsigned());
-    humantime::format_rfc3339_seconds(time).to_string()
 }

@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use callboard_proto::rfc3339;
 use http::HeaderValue;
 use serde_json::json;
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -366,7 +367,7 @@ impl Line {
     /// what the client has sent, and exists only for a raw TCP connection. `cut_off` marks a
     /// response or a connection that was interrupted before its end.
     fn text(&self) -> String {
-        let time = humantime::format_rfc3339_millis(self.time);
+        let time = rfc3339::format_millis(self.time);
         let method = self.record.method();
         let target = self.target();
         // Writing to a `String` cannot fail, so the results of `write!` are ignored.
@@ -418,7 +419,7 @@ impl Line {
     /// connection. `cut_off` marks a response or a connection that was interrupted before its end.
     fn json(&self) -> String {
         let mut line = json!({
-            "time": humantime::format_rfc3339_millis(self.time).to_string(),
+            "time": rfc3339::format_millis(self.time).to_string(),
             "client": self.record.client,
             "service": self.service,
             "method": self.record.method(),

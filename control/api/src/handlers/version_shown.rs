@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use callboard_common::responses::history::{VersionAction, VersionShown};
 use callboard_common::text::difference::{Owner, describe};
-use callboard_common::text::timestamp::rfc3339;
+use callboard_proto::rfc3339;
 use callboard_registry::{Subject, Version};
 
 /// A version without its value.
@@ -19,7 +19,8 @@ pub(super) fn shown(subject: &Subject, version: &Version, is_newest: bool) -> Ve
         } else {
             VersionAction::Delete
         },
-        time: author.map(|author| rfc3339(author.time.as_secs().cast_signed())),
+        time: author
+            .map(|author| rfc3339::format_seconds(author.time.as_secs().cast_signed()).into()),
         accessor: author
             .map(|author| author.accessor.clone())
             .unwrap_or_default(),

@@ -1,9 +1,9 @@
-//! Text from users, decoded from files and made safe for logs and terminals; times, rates and
+//! Text from users, decoded from files and made safe for logs and terminals; ages, rates and
 //! changes as text.
 
+pub mod age;
 pub mod difference;
 pub mod encoding;
 pub mod mask;
 pub mod printable;
 pub mod success_rate;
-pub mod timestamp;

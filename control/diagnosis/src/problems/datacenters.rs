@@ -2,7 +2,7 @@
 
 use callboard_common::responses::datacenters::{DatacenterReport, LinkState};
 use callboard_common::target::Target;
-use callboard_common::text::timestamp::age;
+use callboard_common::text::age::age;
 
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use callboard_common::responses::xds::Rejection;
-use callboard_common::text::timestamp::age;
+use callboard_common::text::age::age;
 use callboard_common::tls::{Certificate, Validity};
 
 use super::facts::{Facts, NodeSettings};

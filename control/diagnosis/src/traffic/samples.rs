@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::traffic::{CallSample, ServiceCalls};
+use callboard_proto::rfc3339;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -284,7 +285,7 @@ impl SampledCall {
             sample.node.clear();
         }
         Self {
-            time: humantime::format_rfc3339_millis(ended).to_string(),
+            time: rfc3339::format_millis(ended).to_string(),
             caller: shown_name(&call.caller).to_owned(),
             outside: call.caller == OUTSIDE,
             id: sample.id,

@@ -2,6 +2,7 @@
 
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::rfc3339;
 use callboard_proto::text::{Text, clip};
 use callboard_proto::{CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
 use schemars::JsonSchema;
@@ -120,7 +121,7 @@ pub struct Moment(#[schemars(with = "String")] pub(super) u64);
 impl Serialize for Moment {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(self.0);
-        serializer.collect_str(&humantime::format_rfc3339_millis(time))
+        serializer.collect_str(&rfc3339::format_millis(time))
     }
 }
 

@@ -275,7 +275,7 @@ fn timestamp(now: SystemTime) -> String {
         .duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, |since| since.as_secs());
     let seconds = seconds - seconds % SLICE_SECONDS;
-    callboard_common::text::timestamp::rfc3339(seconds.cast_signed())
+    callboard_proto::rfc3339::format_seconds(seconds.cast_signed())
         .replace('T', " ")
         .replace('Z', " +0000 UTC")
 }

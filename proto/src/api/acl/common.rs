@@ -1,6 +1,4 @@
-//! Types shared by tokens, policies and roles: links, identities, templates, times.
-
-use std::time::{Duration, UNIX_EPOCH};
+//! Types shared by tokens, policies and roles: links, identities, templates.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,24 +7,6 @@ use crate::json::null_as_empty;
 
 /// Replaces a secret that the caller may not see.
 pub const HIDDEN: &str = "<hidden>";
-
-/// Formats a time since 1970 for responses (RFC 3339).
-#[must_use]
-pub fn timestamp(since: Duration) -> String {
-    /// The last second that RFC 3339 can express.
-    const END_OF_YEAR_9999: Duration = Duration::from_secs(253_402_300_799);
-
-    humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(END_OF_YEAR_9999)).to_string()
-}
-
-/// Parses a time from a request as the time since 1970.
-#[must_use]
-pub fn parse_timestamp(text: &str) -> Option<Duration> {
-    humantime::parse_rfc3339(text)
-        .ok()?
-        .duration_since(UNIX_EPOCH)
-        .ok()
-}
 
 /// A link to a policy or a role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ mod token;
 
 pub use common::{
     Authorization, HIDDEN, Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateShown,
-    TemplateVariables, TemplatedPolicy, parse_timestamp, timestamp,
+    TemplateVariables, TemplatedPolicy,
 };
 pub use login::{AuthMethod, BindVars, BindingRule, LoginRequest};
 pub use policy::{Policy, PolicyRequest, Role, RoleRequest};
@@ -25,15 +25,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_formatted_time_can_be_parsed() {
-        let time = Duration::new(1_763_821_535, 551_730_726);
-        assert_eq!(timestamp(time), "2025-11-22T14:25:35.551730726Z");
-        assert_eq!(parse_timestamp(&timestamp(time)), Some(time));
-        assert_eq!(parse_timestamp("tomorrow"), None);
-        assert!(timestamp(Duration::MAX).starts_with("9999-12-31"));
-    }
-
-    #[test]
     fn a_request_accepts_every_field_of_an_answer() {
         let token = Token {
             accessor_id: "a".into(),
@@ -42,7 +33,7 @@ mod tests {
                 id: "p".into(),
                 name: "n".into(),
             }],
-            create_time: timestamp(Duration::ZERO),
+            create_time: crate::rfc3339::format_nanos(Duration::ZERO),
             legacy: Some(false),
             ..Token::default()
         };

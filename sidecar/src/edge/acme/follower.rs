@@ -10,6 +10,7 @@ use callboard::internal::AcmeExt as _;
 use callboard::watch::{Value, WatchedValue};
 use callboard_proto::api::acme::{CaState, IssuedCertificate, StoredAcme};
 use callboard_proto::api::traffic::FailedOrder;
+use callboard_proto::rfc3339;
 use http::StatusCode;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -19,7 +20,7 @@ use super::renewer::Renewer;
 use super::served::Served;
 use super::shared_state::{SharedState, StateError};
 use crate::config::AcmeConfig;
-use crate::edge::certificates::{Certificate, now, timestamp};
+use crate::edge::certificates::{Certificate, now};
 use crate::edge::status::EdgeStatus;
 use crate::error::Error;
 
@@ -172,7 +173,7 @@ impl Acme {
             .map_err(|reason| format!("the stored certificate for {host} is unusable: {reason}"))?;
         self.chains.insert(host.to_owned(), issued.chain.clone());
 
-        let until = timestamp(certificate.not_after);
+        let until = rfc3339::format_seconds(certificate.not_after);
         tracing::info!(names = host, until, "using a certificate");
         Ok(Arc::new(certificate))
     }
@@ -194,7 +195,7 @@ impl Acme {
                 tracing::warn!(
                     host,
                     reason = order.detail,
-                    next_attempt = timestamp(order.retry_at),
+                    next_attempt = rfc3339::format_seconds(order.retry_at),
                     "could not get a certificate"
                 );
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use callboard::watch::{Value, WatchedValue};
 use callboard_proto::api::acme::{CaState, Claim, HostState, IssuedCertificate, StoredAcme};
+use callboard_proto::rfc3339;
 use instant_acme::Account;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -17,7 +18,7 @@ use super::authority::{Authority, ask_advice, begin_order, finish_order};
 use super::schedule::{self, Task};
 use super::served::Served;
 use super::shared_state::{SharedState, StateError};
-use crate::edge::certificates::{Certificate, now, timestamp};
+use crate::edge::certificates::{Certificate, now};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The longest pause while the registry fails.
@@ -260,7 +261,7 @@ impl Renewer {
             None
         });
         if let Some(advice) = &advice {
-            let from = timestamp(advice.window.start);
+            let from = rfc3339::format_seconds(advice.window.start);
             tracing::debug!(host, from, "the CA advises when to renew");
         }
 

@@ -6,12 +6,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::Authorization;
+use callboard_proto::rfc3339;
 use callboard_proto::text::{Text, clip};
 use serde_json::json;
 
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
-use crate::response::timestamp::rfc3339;
 use crate::route::schema::*;
 use crate::route::{Mark, Route, get, post, ready};
 
@@ -84,7 +84,7 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
 /// A time in RFC 3339. A missing one is Go's zero time.
 fn time_text(time: Option<SystemTime>) -> Text {
     match time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
-        Some(since) => rfc3339(since.as_secs().cast_signed()),
+        Some(since) => rfc3339::format_seconds(since.as_secs().cast_signed()).into(),
         None => "0001-01-01T00:00:00Z".into(),
     }
 }

@@ -5,8 +5,9 @@ use callboard_proto::acl::rows::{PolicyRow, RoleRow, Sources, TemplatedRow, Toke
 use callboard_proto::acl::templates::{Template, hcl};
 use callboard_proto::api::acl::{
     Expanded, Link, NodeIdentity, Policy, PolicySources, Role, ServiceIdentity, TemplateVariables,
-    TemplatedPolicy, Token, timestamp,
+    TemplatedPolicy, Token,
 };
+use callboard_proto::rfc3339;
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 
@@ -119,8 +120,8 @@ pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token 
         templated_policies: templated,
         local: row.local,
         auth_method: row.auth_method.to_string(),
-        expiration_time: row.expires.map(timestamp),
-        create_time: timestamp(row.created_at),
+        expiration_time: row.expires.map(rfc3339::format_nanos),
+        create_time: rfc3339::format_nanos(row.created_at),
         hash: row.hash.to_string(),
         create_index: row.created,
         modify_index: row.modified,

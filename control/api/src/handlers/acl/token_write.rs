@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use callboard_cluster::acl::{Secret, now, seed};
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
-use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest, parse_timestamp};
+use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest};
 use callboard_proto::duration::GoDuration;
+use callboard_proto::rfc3339;
 use callboard_proto::text::{Text, clip};
 use callboard_registry::{AclCommand, Command, Registry, Write};
 use serde::Deserialize;
@@ -59,10 +60,10 @@ fn expires(
             return Err(Failure::BadRequest(text.to_owned()));
         }
         (Some(ttl), None) => now.saturating_add(ttl),
-        (None, Some(text)) => parse_timestamp(text).ok_or_else(|| {
+        (None, Some(text)) => rfc3339::parse_since_1970(text).map_err(|error| {
             let text = clip(text);
             Failure::BadRequest(format!(
-                "Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time in UTC"
+                "Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time: {error}"
             ))
         })?,
     };
@@ -241,7 +242,7 @@ fn check_immutable_fields(request: &TokenRequest, known: &TokenRow) -> Result<()
         .expiration_time
         .as_deref()
         .filter(|text| !text.is_empty());
-    if time.is_some_and(|text| parse_timestamp(text) != known.expires) {
+    if time.is_some_and(|text| rfc3339::parse_since_1970(text).ok() != known.expires) {
         return Err(Failure::Refused(
             "Changing a token's ExpirationTime is not permitted".to_owned(),
         ));

@@ -6,6 +6,7 @@ use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, 
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::meta;
 use callboard_proto::intention::ServiceId;
+use callboard_proto::rfc3339;
 use http::{HeaderName, HeaderValue};
 
 use crate::handlers::connect::ca::{Shape, roots};
@@ -14,7 +15,6 @@ use crate::read::headers::stamp_cache;
 use crate::read::wait::Wait;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
-use crate::response::timestamp::rfc3339;
 use crate::route::schema::*;
 use crate::route::{self, Host, Mark, Right, Route};
 
@@ -155,8 +155,8 @@ fn show(leaf: &Leaf) -> LeafShown {
         private_key_pem: leaf.key.reveal().into(),
         service: leaf.service.clone(),
         service_uri: leaf.uri.clone(),
-        valid_after: rfc3339(leaf.valid_after),
-        valid_before: rfc3339(leaf.valid_before),
+        valid_after: rfc3339::format_seconds(leaf.valid_after).into(),
+        valid_before: rfc3339::format_seconds(leaf.valid_before).into(),
         create_index: leaf.index,
         modify_index: leaf.index,
     }

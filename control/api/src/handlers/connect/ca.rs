@@ -5,6 +5,7 @@ use callboard_cluster::acl::Access;
 use callboard_node::connect::{Error, domain};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::connect::{CaConfigurationShown, CaRootShown, CaRoots};
+use callboard_proto::rfc3339;
 use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, Registry, Topic};
 use http::HeaderValue;
@@ -15,7 +16,6 @@ use crate::read::blocking::read;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply;
 use crate::response::reply::{Failure, Response, json};
-use crate::response::timestamp::rfc3339;
 use crate::route;
 use crate::route::schema::*;
 use crate::route::{Host, Right, Route};
@@ -131,8 +131,8 @@ fn show(root: &CaRoot, trust_domain: &Text) -> CaRootShown {
         serial_number: root.serial,
         signing_key_id: root.signing_key_id.clone(),
         external_trust_domain: trust_domain.clone(),
-        not_before: rfc3339(root.not_before),
-        not_after: rfc3339(root.not_after),
+        not_before: rfc3339::format_seconds(root.not_before).into(),
+        not_after: rfc3339::format_seconds(root.not_after).into(),
         root_cert: root.certificate.clone(),
         intermediate_certs: (!root.cross_signed.is_empty()).then(|| root.cross_signed.clone()),
         active: root.active,

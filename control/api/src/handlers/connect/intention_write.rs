@@ -11,6 +11,7 @@ use callboard_proto::api::intention::{IntentionBody, IntentionId};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::valid::validate_meta;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceIntentions, SourceIntention};
+use callboard_proto::rfc3339;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, Outcome};
 
@@ -18,7 +19,6 @@ use super::intention_input::{ends, rows, service_in};
 use crate::guard::pattern_budget;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
-use crate::response::timestamp::{now, rfc3339};
 
 /// How often a write is retried after a concurrent change.
 const TRIES: usize = 16;
@@ -174,7 +174,7 @@ fn with_id(
         legacy_id: id.to_owned(),
         legacy_meta: body.meta.clone(),
         legacy_create_time: Some(created.to_owned()),
-        legacy_update_time: Some(rfc3339(now()).to_string()),
+        legacy_update_time: Some(now()),
         ..plain
     })
 }
@@ -200,7 +200,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
 
     let id = uuid::Uuid::new_v4().to_string();
-    let new = with_id(&body, &source, &id, &rfc3339(now()))?;
+    let new = with_id(&body, &source, &id, &now())?;
     edit(call, &destination, &|sources| {
         if sources.iter().any(|known| is_named(known, &source)) {
             let text =
@@ -276,4 +276,8 @@ pub(crate) async fn delete_by_id(call: &mut Call<'_>) -> Result<Response, Failur
         .await?;
     }
     Ok(json(&true, call.pretty()))
+}
+
+fn now() -> String {
+    rfc3339::format_seconds(callboard_node::connect::now().unix_timestamp())
 }

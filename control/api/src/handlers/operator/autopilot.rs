@@ -7,6 +7,7 @@ use callboard_proto::api::operator::{
 };
 use callboard_proto::api::query::Consistency;
 use callboard_proto::duration::GoDuration;
+use callboard_proto::rfc3339;
 use callboard_proto::text::Text;
 use callboard_registry::{
     AutopilotCommand, AutopilotRow, AutopilotSettings, Command, CommercialSettings, Outcome,
@@ -15,7 +16,6 @@ use http::StatusCode;
 
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
-use crate::response::timestamp::rfc3339;
 use crate::route::schema::*;
 use crate::route::{Right, Route, get, put};
 
@@ -143,7 +143,7 @@ fn time_since_contact(row: &callboard_cluster::ServerHealth) -> GoDuration {
 }
 
 fn since(row: &callboard_cluster::ServerHealth) -> Text {
-    rfc3339(i64::try_from(row.since.as_secs()).unwrap_or(i64::MAX))
+    rfc3339::format_seconds(i64::try_from(row.since.as_secs()).unwrap_or(i64::MAX)).into()
 }
 
 /// The health of each server. As in Consul, the status is 429 unless all are healthy.

@@ -1,6 +1,6 @@
 //! Judges what the token may do, and whether DNS responds.
 
-use callboard_proto::api::acl::parse_timestamp;
+use callboard_proto::rfc3339;
 
 use callboard_diagnosis::problems::Report;
 
@@ -67,7 +67,10 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
 
 fn valid_token(findings: &mut Findings, token: &OwnToken, source: &str, now: i64) {
     let accessor = &token.accessor;
-    let end = token.expiration_time.as_deref().and_then(parse_timestamp);
+    let end = token.expiration_time.as_deref();
+    let end = end.and_then(|text| rfc3339::parse_since_1970(text).ok());
+    // Go writes the year 1 for a token that does not expire.
+    let end = end.filter(|end| !end.is_zero());
     let seconds_left = end.map(|end| i64::try_from(end.as_secs()).unwrap_or(i64::MAX) - now);
     match seconds_left {
         Some(left) if left < DAY_SECONDS => findings.warning(

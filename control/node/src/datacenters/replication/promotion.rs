@@ -3,8 +3,8 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use callboard_common::responses::datacenters::Promotion;
-use callboard_common::text::timestamp::rfc3339;
 use callboard_proto::api::query::Consistency;
+use callboard_proto::rfc3339;
 use callboard_registry::{FactKey, PrimaryRow, Replicate};
 use tracing::{info, warn};
 
@@ -72,7 +72,7 @@ impl Replication {
             .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let since = last.map_or_else(
             || "the last replication".into(),
-            |time| rfc3339(time.as_secs().cast_signed()),
+            |time| rfc3339::format_seconds(time.as_secs().cast_signed()),
         );
         format!(
             "-force overwrites what {primary} has written since {since} in all datacenters, \
