@@ -3,6 +3,8 @@
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use crate::encoding::Encoded;
+
 /// The maximum nesting of objects and lists. `serde_json` enforces it.
 pub const DEPTH_MAX: usize = 127;
 
@@ -47,11 +49,10 @@ pub(crate) enum JsonError {
 /// # Errors
 /// Names the reason with line and column, or the encoding.
 pub(crate) fn parse(body: &[u8]) -> Result<Value, JsonError> {
-    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
-        return Err(JsonError::Utf16);
+    match Encoded::of(body) {
+        Encoded::Utf8(text) => Ok(serde_json::from_slice(text)?),
+        Encoded::Utf16(..) => Err(JsonError::Utf16),
     }
-    let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    Ok(serde_json::from_slice(text)?)
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 //!   them;
 //! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
 //! - [`rfc3339`]: times as text;
+//! - [`encoding`]: the text of a file; [`spelling`]: the name that a misspelt one means;
 //! - [`filter`]: the `?filter=` language;
 //! - [`hcl`]: the language of configuration files and rules;
 //! - [`subdomain`]: the grammar of names such as `v1.web.service.consul`;
@@ -40,6 +41,7 @@ pub mod definition;
 #[cfg(feature = "server")]
 pub mod dns;
 pub mod duration;
+pub mod encoding;
 pub mod enforce;
 mod escape;
 pub mod filter;
@@ -67,6 +69,7 @@ pub mod rfc3339;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;
+pub mod spelling;
 pub mod subdomain;
 pub mod text;
 

@@ -1,6 +1,6 @@
 //! Reads the input of a command: arguments, files and standard input. The size is bounded.
 
-use callboard_common::text::encoding::decode;
+use callboard_proto::encoding::decode;
 use callboard_proto::hcl::{CONTAINERS_MAX, check_json_size};
 use serde_json::Value;
 

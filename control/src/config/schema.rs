@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use callboard_proto::api::loose;
 use callboard_proto::duration::GoDuration;
+use callboard_proto::spelling;
 use callboard_proto::text::clip;
 use serde_json::{Map, Value};
 
@@ -357,7 +358,7 @@ fn nearest(root: &'static Shape, table: &str, name: &str) -> Option<String> {
     collect(root, "", &mut all);
     let far = |path: &str| {
         let (own, leaf) = path.rsplit_once('.').unwrap_or(("", path));
-        let distance = strsim::damerau_levenshtein(name, leaf);
+        let distance = spelling::distance(name, leaf);
         // A shared part of the name is a better hint than similar letters.
         let part = name.len() > 2 && (leaf.contains(name) || name.contains(leaf));
         (

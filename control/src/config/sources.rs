@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use callboard_common::text::encoding::decode;
 use callboard_proto::api::loose;
+use callboard_proto::encoding::{decode, without_mark};
 use callboard_proto::{hcl, json};
 use serde_json::Value;
 
@@ -190,7 +190,7 @@ impl Sources {
         format: Format,
     ) -> Result<(), ConfigError> {
         // A setting on the command line may come from a file that begins with a byte-order mark.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = without_mark(text);
         if text.trim().is_empty() {
             return Ok(());
         }

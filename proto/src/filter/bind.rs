@@ -185,7 +185,7 @@ fn unknown(selector: &Selector, schema: &'static Schema) -> Error {
 
     let nearest = candidates
         .into_iter()
-        .min_by_key(|candidate| distance(&selector, candidate));
+        .min_by_key(|candidate| crate::spelling::distance(&selector, candidate));
     Error::UnknownSelector { selector, nearest }
 }
 
@@ -210,23 +210,4 @@ fn list_selectors(schema: &Schema, prefix: &str, depth: usize, selectors: &mut V
             list_selectors(schema_of(), &inner_prefix, depth + 1, selectors);
         }
     }
-}
-
-/// Counts the single-character edits between two texts (Levenshtein), letter case aside.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-
-    // One row of the table is enough: `row[j]` is the distance from the characters of `from` read
-    // so far to the first `j` characters of `to`.
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, b) in to.iter().enumerate() {
-            let substituted = diagonal + usize::from(!a.eq_ignore_ascii_case(b));
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }

@@ -36,13 +36,7 @@ pub(super) struct Lexer<'t> {
 
 impl<'t> Lexer<'t> {
     pub(super) fn new(text: &'t str) -> Self {
-        // Some editors start a file with a byte order mark.
-        let offset = if text.starts_with('\u{feff}') {
-            '\u{feff}'.len_utf8()
-        } else {
-            0
-        };
-        Self { text, offset }
+        Self { text, offset: 0 }
     }
 
     /// The line and column of an offset.

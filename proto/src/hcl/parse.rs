@@ -38,11 +38,10 @@ pub fn parse_file(text: &str) -> Result<(Value, Option<String>), Error> {
 
 /// Parses either syntax. Also returns the first setting that an HCL text gives twice.
 fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
-    // Some editors begin a file with a byte-order mark.
-    let plain = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if plain.trim_start().starts_with('{') {
-        check_json_size(plain)?;
-        return serde_json::from_str(plain)
+    let text = crate::encoding::without_mark(text);
+    if text.trim_start().starts_with('{') {
+        check_json_size(text)?;
+        return serde_json::from_str(text)
             .map(|value| (value, None))
             .map_err(|error| Error::Json(reason(&error)));
     }

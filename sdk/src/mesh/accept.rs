@@ -1,10 +1,10 @@
 //! The server side of a connection: the handshake, and who the caller is.
 
-use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::intention::ServiceId;
+use data_encoding::HEXLOWER;
 use http::HeaderValue;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use tokio::net::TcpStream;
@@ -256,11 +256,12 @@ fn client_cert_header(
     let suite = TLS13_AES_128_GCM_SHA256.tls13().ok_or("no SHA-256")?;
     let digest = suite.common.hash_provider.hash(caller_certificate);
 
-    let mut header = format!("By={};Hash=", escape_separators(server_id));
-    for byte in digest.as_ref() {
-        write!(header, "{byte:02x}")?;
-    }
-    write!(header, ";URI={}", escape_separators(caller_id))?;
+    let header = format!(
+        "By={};Hash={};URI={}",
+        escape_separators(server_id),
+        HEXLOWER.encode(digest.as_ref()),
+        escape_separators(caller_id)
+    );
     Ok(header.try_into()?)
 }
 

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use callboard_proto::encoding;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -84,10 +85,8 @@ impl TokenFile {
 
 /// Reads the token of a file; none if the file is empty.
 fn read(path: &Path) -> io::Result<Option<HeaderValue>> {
-    const BYTE_ORDER_MARK: char = '\u{feff}';
-
-    let text = std::fs::read_to_string(path)?;
-    let secret = text.trim_start_matches(BYTE_ORDER_MARK).trim();
+    let text = encoding::decode(std::fs::read(path)?)?;
+    let secret = text.trim();
     if secret.is_empty() {
         return Ok(None);
     }

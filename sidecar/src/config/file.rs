@@ -5,8 +5,9 @@
 
 use std::path::Path;
 
+use callboard_proto::{encoding, spelling};
+
 use super::layer::Layer;
-use super::spelling;
 use crate::error::Error;
 
 /// The format of a settings file.
@@ -18,7 +19,8 @@ pub(super) enum Format {
 
 /// Reads the file; `.json` is JSON, everything else TOML.
 pub(super) fn read(path: &Path) -> Result<Layer, Error> {
-    let text = std::fs::read_to_string(path).map_err(|source| Error::ReadFile {
+    let text = std::fs::read(path).and_then(encoding::decode);
+    let text = text.map_err(|source| Error::ReadFile {
         path: path.to_owned(),
         source,
     })?;
@@ -126,6 +128,14 @@ mod tests {
                 ("web", 8080, Duration::from_secs(15))
             );
         }
+    }
+
+    #[test]
+    fn a_file_may_begin_with_a_byte_order_mark() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("sidecar.json");
+        std::fs::write(&path, "\u{feff}{\"threads\": 2}").unwrap();
+        assert_eq!(read(&path).unwrap().threads, Some(2));
     }
 
     #[test]

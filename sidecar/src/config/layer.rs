@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use callboard::internal::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
+use callboard_proto::encoding;
 
 use super::address::ListenAddress;
 use super::calls::{CallsLayer, EjectionLayer};
@@ -380,7 +381,7 @@ impl Layer {
 /// Checks that a token file can be read. Returns either its token, or its path if it can be
 /// followed for a new token.
 fn read_token_file(path: PathBuf) -> Result<(Option<String>, Option<PathBuf>), Error> {
-    match std::fs::read_to_string(&path) {
+    match std::fs::read(&path).and_then(encoding::decode) {
         Ok(_) if path.is_file() => Ok((None, Some(path))),
         // A pipe can be read only once.
         Ok(text) => Ok((Some(text.trim().to_owned()), None)),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use callboard::internal::net::FileVersion;
 use callboard_proto::api::acme::IssuedCertificate;
+use callboard_proto::encoding::BYTE_ORDER_MARK;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -234,7 +235,7 @@ impl PemFile {
 
     fn parse(bytes: &[u8]) -> Result<PemFile, Fault> {
         // Editors on Windows begin a file with a byte order mark, and YAML indents it.
-        let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
+        let text = String::from_utf8_lossy(bytes).replace(BYTE_ORDER_MARK, "");
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         // `cat` joins two files in one line if the first lacks its last line break.
         let text = lines.join("\n").replace("----------", "-----\n-----");

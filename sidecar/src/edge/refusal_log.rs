@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use callboard_proto::api::traffic::{EDGE_TEXT_MAX, EdgeRefusals};
+use callboard_proto::spelling;
 use parking_lot::Mutex;
 
 use super::refusal::Refusal;
@@ -79,7 +80,7 @@ impl RefusalLog {
 
         let mut unused = routes.iter().filter(|(_, is_used)| !is_used);
         let is_all_unused = unused.clone().count() == routes.len();
-        let similar = unused.find(|(known, _)| strsim::osa_distance(known, host) <= TYPOS);
+        let similar = unused.find(|(known, _)| spelling::distance(known, host) <= TYPOS);
         if similar.is_some() || (is_all_unused && report.wanted_host.is_empty()) {
             host.clone_into(&mut report.wanted_host);
             report.similar_host = similar.map(|(known, _)| known.clone()).unwrap_or_default();

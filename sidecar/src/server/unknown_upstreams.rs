@@ -7,9 +7,10 @@ use std::time::Duration;
 use callboard::{Client, ClientBuilder};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::config_entry::{EntryKind, spill};
+use callboard_proto::spelling;
 use serde::de::IgnoredAny;
 
-use crate::config::{UpstreamConfig, nearest};
+use crate::config::UpstreamConfig;
 
 /// With a cache, calls work while the registry is away.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,7 +42,7 @@ async fn look_for(client: &Client, upstreams: &[UpstreamConfig]) -> Result<(), c
             continue;
         }
 
-        let hint = match nearest(names, service) {
+        let hint = match spelling::nearest(names, service) {
             Some(near) => format!("did you mean {near}?"),
             None => "`callboard services list` has all that the token may read".to_owned(),
         };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use callboard_proto::spelling;
 use serde::de::IgnoredAny;
 
 use super::directory::{Directory, Node};
@@ -9,7 +10,6 @@ use super::units::{Units, Uses};
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::output::print_note;
-use crate::resolve::nearest;
 
 /// The first of the ports that `ports.sh` closes.
 const FIRST_CLOSED_PORT: u16 = 61_000;
@@ -66,7 +66,7 @@ pub(super) async fn note_unknown(
     }
 
     for name in uses.upstreams.difference(&known) {
-        let guess = nearest(known.iter(), name).map(|near| format!("; did you mean {near}?"));
+        let guess = spelling::nearest(&known, name).map(|near| format!("; did you mean {near}?"));
         print_note(format!(
             "note: there is no service {name} yet{}",
             guess.unwrap_or_default()

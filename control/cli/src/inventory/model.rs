@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use callboard_proto::api::catalog::NodeShown;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::spelling;
 use serde::Deserialize;
 
 use crate::client::{Api, Target};
@@ -115,11 +116,9 @@ pub(super) fn unknown(
     known: impl Iterator<Item = String>,
     list: &str,
 ) -> Failure {
-    let nearest = known
-        .map(|known| (strsim::damerau_levenshtein(&known, name), known))
-        .min();
+    let nearest = spelling::nearest(known, name).filter(|near| near != name);
     Failure::new(Kind::NotFound, format!("there is no {what} {name:?}")).hint(match nearest {
-        Some((1..=2, near)) => format!("did you mean {near}?"),
-        _ => format!("`{list}` shows those that the token may read"),
+        Some(near) => format!("did you mean {near}?"),
+        None => format!("`{list}` shows those that the token may read"),
     })
 }

@@ -11,6 +11,7 @@ use callboard_proto::api::meta::{
 use callboard_proto::api::query::SLOTS_PARAM;
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::spelling;
 use callboard_proto::spill;
 use serde::Deserialize;
 use serde_json::Value;
@@ -198,7 +199,7 @@ pub(crate) async fn nearest_service(api: &Api, name: &str) -> Result<Option<Stri
         .value()
         .into_iter()
         .flat_map(|services| services.keys());
-    Ok(nearest(names, name))
+    Ok(spelling::nearest(names, name).cloned())
 }
 
 /// The instance, with its node, that a service without instances has lost last; none if the node
@@ -219,13 +220,4 @@ pub(crate) async fn last_stopped(api: &Api, service: &str) -> Result<Option<Stri
     let rows: Option<ReadResult<Vec<Row>>> = api.look_if_known(target).await?;
     let last = rows.as_ref().and_then(|rows| rows.value()?.last());
     Ok(last.map(|row| format!("{} on {}", row.instance, row.node)))
-}
-
-/// The one of `names` of which `name` may be a misspelling.
-pub(crate) fn nearest<'a>(names: impl Iterator<Item = &'a String>, name: &str) -> Option<String> {
-    let near = names
-        .map(|known| (strsim::damerau_levenshtein(known, name), known))
-        .min();
-    near.filter(|(distance, _)| *distance <= 2)
-        .map(|(_, known)| known.clone())
 }

@@ -8,4 +8,4 @@ mod facts;
 mod screen;
 
 pub(crate) use command::{Resolve, run};
-pub(crate) use facts::{last_stopped, missing_permission, nearest, nearest_service, rule_entries};
+pub(crate) use facts::{last_stopped, missing_permission, nearest_service, rule_entries};

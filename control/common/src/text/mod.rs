@@ -1,9 +1,7 @@
-//! Text from users, decoded from files and made safe for logs and terminals; ages, rates and
-//! changes as text.
+//! Text from users, made safe for logs and terminals; ages, rates and changes as text.
 
 pub mod age;
 pub mod difference;
-pub mod encoding;
 pub mod mask;
 pub mod printable;
 pub mod success_rate;

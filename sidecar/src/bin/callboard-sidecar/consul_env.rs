@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
+use callboard_proto::encoding;
 use callboard_sidecar::ControlConfig;
 
 const ADDRESS: &str = "CONSUL_HTTP_ADDR";
@@ -34,7 +35,7 @@ pub(crate) fn variables(
 
     // Most clients outside Go read no file.
     if let Some(path) = &control.token_file {
-        let text = std::fs::read_to_string(path);
+        let text = std::fs::read(path).and_then(encoding::decode);
         let text = text.with_context(|| format!("reading {}", path.display()))?;
         variables.insert(TOKEN.to_owned(), text.trim().to_owned());
         variables.insert(TOKEN_FILE.to_owned(), path.display().to_string());

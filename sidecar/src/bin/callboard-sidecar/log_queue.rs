@@ -1,5 +1,8 @@
 //! Writes the lines of the log on a thread of its own. A log that is closed, full or blocked so
 //! costs lines, and nothing else.
+//!
+//! `tracing-appender` does not give that. At the exit, it reports a full queue on standard output,
+//! which is often the same blocked pipe, and it does not count the lines whose write has failed.
 
 use std::io::{self, Write};
 use std::sync::Arc;
