@@ -112,9 +112,9 @@ impl ResolvedRules {
         watch: &WatchService,
     ) -> Result<Self, Error> {
         let mut targets = Vec::new();
-        for (position, target) in rules.targets().iter().enumerate() {
+        for target in rules.targets() {
             let watch = watch(&target.service)?;
-            let balancer_settings = target_settings(target, rules.ring_size(position), settings);
+            let balancer_settings = target_settings(target, settings);
             targets.push(ResolvedTarget {
                 balancer: watch.balancer(balancer_settings),
                 watch,
@@ -293,7 +293,7 @@ impl ResolvedRules {
     /// `cut_off` names services whose link is down, for watches that cannot know it.
     #[must_use]
     pub fn shares(&self, target: usize, cut_off: &[String]) -> Vec<(usize, f64)> {
-        let spill = &self.rules.spills[target];
+        let spill = &self.rules.targets()[target].spill;
 
         // In both lists, the target itself comes first and its failover targets follow.
         let mut capacities = Vec::new();
@@ -357,7 +357,7 @@ impl ResolvedRules {
             return true;
         }
 
-        self.has_room_for_all(target, &self.rules.spills[target])
+        self.has_room_for_all(target, &self.rules.targets()[target].spill)
             && self.targets[target].reduced.lock().is_none()
             && self.diversion(target).is_none()
     }
@@ -498,11 +498,7 @@ fn is_same_target(one: &Target, other: &Target) -> bool {
 }
 
 /// Returns the application's balancer settings with the policy and the subset of a target.
-fn target_settings(
-    target: &Target,
-    (points_min, points_max): (u32, u32),
-    settings: &BalancerSettings,
-) -> BalancerSettings {
+fn target_settings(target: &Target, settings: &BalancerSettings) -> BalancerSettings {
     let mut settings = settings.clone();
 
     if let Some(algorithm) = target.algorithm {
@@ -511,8 +507,8 @@ fn target_settings(
             Algorithm::RoundRobin => Policy::SmoothWeighted,
             Algorithm::LeastRequest => Policy::LEAST_REQUEST,
             Algorithm::RingHash => Policy::EnvoyRing {
-                points_min,
-                points_max,
+                points_min: target.ring_size.points_min,
+                points_max: target.ring_size.points_max,
             },
             Algorithm::Maglev => Policy::Maglev,
         };

@@ -21,7 +21,7 @@ use super::error::RuleError;
 use super::hash::Hashes;
 use super::matcher::Matcher;
 use super::retry;
-use super::rules::{Action, Rules, Target};
+use super::rules::{Action, RingSize, Rules, Target};
 use super::split::Split;
 use super::subset::Subset;
 use super::visit::Versions;
@@ -29,7 +29,10 @@ use super::visit::Versions;
 /// Maximum number of targets of one service. A control node accepts no more.
 const TARGETS_MAX: usize = 10_000;
 /// Envoy's defaults for the minimum and maximum number of points on a ring.
-const RING_SIZE_DEFAULTS: (u32, u32) = (1024, 8 << 20);
+const RING_SIZE_DEFAULTS: RingSize = RingSize {
+    points_min: 1024,
+    points_max: 8 << 20,
+};
 
 /// Compiles the config entries of `service` (router, splitter and resolver) to the rules by which a
 /// client routes each call to a target: a subset of a service in a datacenter.
@@ -85,34 +88,11 @@ pub fn compile(
     let hashes = hash_sources(entries.resolver(service))?;
     let targets = compiler.targets;
 
-    // These lists have one element for each target, from the resolver of the target's own service.
-    // A `Spill` says when calls move to the failover targets, and how fast they return. Its default
-    // depends on where those targets are, so all targets must be known first.
-    let mut ring_sizes = Vec::new();
-    let mut spills = Vec::new();
-    let mut strict_subsets = Vec::new();
-    for target in &targets {
-        // The name of a remote target includes its datacenter: `web.service.dc2.consul`.
-        let (target_service, _datacenter) = spill::split(&target.service);
-        let resolver = entries.resolver(target_service);
-        let mut failover = target.failover.iter().map(|position| &targets[*position]);
-        let leaves_datacenter = failover.any(|other| other.datacenter() != target.datacenter());
-        let spill = resolver.map(|resolver| Spill::of(resolver, leaves_datacenter));
-
-        ring_sizes.push(ring_size(resolver));
-        spills.push(spill.unwrap_or_default());
-        // A strict subset keeps its share of a split even while it has no usable endpoint.
-        strict_subsets.push(resolver.is_some_and(spill::has_strict_subsets));
-    }
-
     Ok(Some(Rules {
         service: service.into(),
         versions: Versions::of(service, targets.iter().map(|target| target.subset.as_ref())),
         routes,
         targets,
-        ring_sizes,
-        spills,
-        strict_subsets,
         hashes,
         skipped: compiler.skipped,
     }))
@@ -140,15 +120,15 @@ fn hash_sources(resolver: Option<&ServiceResolver>) -> Result<Hashes, RuleError>
 }
 
 /// Returns the bounds of the ring that a resolver configures, with Envoy's defaults.
-fn ring_size(resolver: Option<&ServiceResolver>) -> (u32, u32) {
+fn ring_size(resolver: Option<&ServiceResolver>) -> RingSize {
     let config = resolver.and_then(|entry| entry.load_balancer.as_ref()?.ring_hash_config.as_ref());
     let Some(config) = config else {
         return RING_SIZE_DEFAULTS;
     };
-    (
-        size_or(config.minimum_ring_size, RING_SIZE_DEFAULTS.0),
-        size_or(config.maximum_ring_size, RING_SIZE_DEFAULTS.1),
-    )
+    RingSize {
+        points_min: size_or(config.minimum_ring_size, RING_SIZE_DEFAULTS.points_min),
+        points_max: size_or(config.maximum_ring_size, RING_SIZE_DEFAULTS.points_max),
+    }
 }
 
 fn size_or(configured: u64, default: u32) -> u32 {
@@ -240,8 +220,19 @@ impl<'a> Compiler<'a> {
                 let other = self.add(other, &mut added)?;
                 self.targets[primary].failover.push(other);
             }
+
+            if let Some(resolver) = self.entries.resolver(&target.service) {
+                self.targets[primary].spill = Spill::of(resolver, self.leaves_datacenter(primary));
+            }
         }
         Ok(position)
+    }
+
+    /// Returns whether a target fails over to another datacenter.
+    fn leaves_datacenter(&self, position: usize) -> bool {
+        let target = &self.targets[position];
+        let mut failover = target.failover.iter().map(|other| &self.targets[*other]);
+        failover.any(|other| other.datacenter() != target.datacenter())
     }
 
     /// Returns the position of a target. A new one has no failover yet, and is put into `added`.
@@ -264,7 +255,7 @@ impl<'a> Compiler<'a> {
         Ok(position)
     }
 
-    /// Completes a target with the settings of its resolver, except for its failover.
+    /// Completes a target with the settings of its resolver, except for its failover and spill.
     fn with_settings(&self, target: &walk::Target) -> Result<Target, RuleError> {
         let service = &target.service;
         let resolver = self.entries.resolver(service);
@@ -289,6 +280,9 @@ impl<'a> Compiler<'a> {
             request_timeout: resolver.and_then(|entry| entry.request_timeout.positive()),
             connections_max: connections_max(self.entries, service),
             failover: Vec::new(),
+            spill: Spill::default(),
+            ring_size: ring_size(resolver),
+            is_strict_subset: resolver.is_some_and(spill::has_strict_subsets),
         })
     }
 }

@@ -36,6 +36,19 @@ pub struct Target {
     pub connections_max: Option<u32>,
     /// Other targets in order of preference, which get the calls that this one cannot take.
     pub failover: Vec<usize>,
+    /// When calls move to those targets, and how fast they return.
+    pub(crate) spill: Spill,
+    /// The bounds of its ring, if the algorithm has one.
+    pub(crate) ring_size: RingSize,
+    /// Whether it keeps its share of a split while it has no usable endpoint.
+    pub(super) is_strict_subset: bool,
+}
+
+/// The minimum and maximum number of points on a hash ring.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RingSize {
+    pub(crate) points_min: u32,
+    pub(crate) points_max: u32,
 }
 
 impl Target {
@@ -80,12 +93,6 @@ pub struct Rules {
     // The last route matches every call.
     pub(super) routes: Vec<(Matcher, Action)>,
     pub(super) targets: Vec<Target>,
-    // By target: the minimum and maximum number of points on its ring.
-    pub(super) ring_sizes: Vec<(u32, u32)>,
-    // By target: when calls go to its failover.
-    pub(crate) spills: Vec<Spill>,
-    // By target: whether it keeps its share of a split without a usable endpoint.
-    pub(super) strict_subsets: Vec<bool>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
     // Present while a release is in effect.
@@ -112,12 +119,6 @@ pub struct Chosen<'a> {
 }
 
 impl Rules {
-    /// Returns the minimum and maximum number of points on the ring of a target, by the resolver's
-    /// `RingHashConfig`.
-    pub(crate) fn ring_size(&self, target: usize) -> (u32, u32) {
-        self.ring_sizes[target]
-    }
-
     /// Returns the positions of the targets that get a share of the calls of any route.
     pub(crate) fn chosen_targets(&self) -> impl Iterator<Item = usize> {
         let branches = self.routes.iter().flat_map(|(_, action)| &action.branches);
@@ -160,7 +161,7 @@ impl Rules {
 
     /// Returns whether `other` may take the share of a split that `target` cannot serve.
     pub(crate) fn may_stand_in(&self, other: usize, target: usize) -> bool {
-        !self.strict_subsets[target]
+        !self.targets[target].is_strict_subset
             && other != target
             && self.targets[other].service == self.targets[target].service
     }

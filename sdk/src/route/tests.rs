@@ -422,7 +422,8 @@ fn ring_hash_follows_envoy() {
         .extensions_mut()
         .insert(crate::route::SourceAddress("10.0.0.1".parse().unwrap()));
     let chosen = rules.choose(&CallView::of(&request), None, 0);
-    assert_eq!(rules.ring_size(chosen.target), (4096, 8 << 20));
+    let ring = rules.targets()[chosen.target].ring_size;
+    assert_eq!((ring.points_min, ring.points_max), (4096, 8 << 20));
     let user = crate::balance::hash::xx64(b"7");
     let address = crate::balance::hash::xx64(b"10.0.0.1");
     assert_eq!(chosen.hash, Some(user.rotate_left(1) ^ address));
