@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::check_type::{CheckType, TcpProtocol};
+use crate::check_type::CheckType;
 use crate::name::{InstanceId, NodeName};
 use crate::text::Text;
 
@@ -38,6 +38,8 @@ pub struct CheckDefinition {
 }
 
 /// The kinds of checks.
+///
+/// The log and checkpoints store a variant by its position, so a new one goes at the end.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Probe {
     /// Waits for heartbeats of the application; becomes critical without one.
@@ -90,19 +92,13 @@ pub enum Probe {
 }
 
 impl Probe {
-    /// The name of the kind in requests and responses.
-    #[must_use]
-    pub fn kind(&self) -> &'static str {
-        self.check_type().name()
-    }
-
-    /// Its type, which can tell more than its variant.
+    /// Returns its type.
     #[must_use]
     pub fn check_type(&self) -> CheckType {
         match self {
             Probe::Ttl { .. } => CheckType::Ttl,
             Probe::Http(_) => CheckType::Http,
-            Probe::Tcp { address, .. } => CheckType::Tcp(TcpProtocol::of(address)),
+            Probe::Tcp { .. } => CheckType::Tcp,
             Probe::Udp { .. } => CheckType::Udp,
             Probe::Grpc { .. } => CheckType::Grpc,
             Probe::H2Ping { .. } => CheckType::H2Ping,

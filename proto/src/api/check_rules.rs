@@ -6,7 +6,7 @@ use super::check::{CheckRequest, LatencyRequest, LimitRequest, NewCheck};
 use super::limits::{ARGUMENTS_MAX, TEXT_MAX};
 use super::valid::{InvalidRequest, is_header_name};
 use crate::check::{Check, CheckOwner, CheckStatus};
-use crate::check_type::{CheckType, TcpProtocol};
+use crate::check_type::CheckType;
 use crate::definition::{
     CheckDefinition, HttpProbe, INTERVAL_MIN, LatencyLimit, Limit, Limits, OUTPUT_MAX, Probe,
     REAP_AFTER_MIN, Thresholds, Tls,
@@ -106,7 +106,7 @@ impl CheckRequest {
                 // The request has only the id of the instance, so these two are filled in later.
                 service: crate::ServiceName::none(),
                 service_tags: crate::text::Tags::default(),
-                kind: definition.probe.kind().into(),
+                kind: definition.probe.check_type().name().into(),
                 definition: Some(Box::new(definition)),
                 shown_definition: Text::default(),
                 owner: CheckOwner::Agent,
@@ -262,7 +262,7 @@ impl CheckRequest {
     pub fn network_type(&self) -> Option<CheckType> {
         let addresses = [
             (&self.http, CheckType::Http),
-            (&self.tcp, CheckType::Tcp(TcpProtocol::of(&self.tcp))),
+            (&self.tcp, CheckType::Tcp),
             (&self.udp, CheckType::Udp),
             (&self.grpc, CheckType::Grpc),
             (&self.h2ping, CheckType::H2Ping),
@@ -667,5 +667,24 @@ mod tests {
             from_slice::<CheckRequest>(&body, Unknown::Refuse),
             Ok(request)
         );
+    }
+
+    #[test]
+    fn probes_keep_their_stored_positions() {
+        let requests = [
+            r#"{"TTL": "1s"}"#,
+            r#"{"Interval": "1s", "HTTP": "http://a/"}"#,
+            r#"{"Interval": "1s", "TCP": "a:1"}"#,
+            r#"{"Interval": "1s", "UDP": "a:1"}"#,
+            r#"{"Interval": "1s", "GRPC": "a:1"}"#,
+            r#"{"Interval": "1s", "H2PING": "a:1"}"#,
+            r#"{"Interval": "1s", "Args": ["true"]}"#,
+            r#"{"AliasService": "a"}"#,
+        ];
+        for (position, text) in (0..).zip(requests) {
+            let request: CheckRequest = serde_json::from_str(text).unwrap();
+            let stored = postcard::to_stdvec(&request.definition().unwrap().probe).unwrap();
+            assert_eq!(stored[0], position, "{text}");
+        }
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::CheckStatus;
-use callboard_proto::check_type::TcpProtocol;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, Probe};
 use callboard_proto::duration::GoDuration;
@@ -158,9 +157,7 @@ async fn run(
         }
         Probe::Tcp { address, tls } => {
             let protocol = if tls.is_some() { "TCP+TLS" } else { "TCP" };
-            let running: Running<'_> = match TcpProtocol::of(address) {
-                TcpProtocol::Plain => Box::pin(tcp::run(network, address, tls.as_ref(), deadline)),
-            };
+            let running = tcp::run(network, address, tls.as_ref(), deadline);
             timeout_at(deadline, running)
                 .await
                 .map_err(|_elapsed| timeout_error(format!("{protocol} connect {address}")))?
@@ -187,7 +184,7 @@ async fn run(
         // Only control nodes start programs. TTL and alias checks have nothing to run: their status
         // is set from outside.
         Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => Err(ProbeError::new(
-            format!("a {} check cannot be run", probe.kind()),
+            format!("a {} check cannot be run", probe.check_type().name()),
         )),
     }
 }

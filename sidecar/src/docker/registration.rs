@@ -136,15 +136,18 @@ impl Registrar {
         let first = probe(definition, &self.checks).await;
 
         let shared = Arc::new((definition.clone(), self.checks.clone()));
-        let check =
-            InProcessCheck::graded(definition.probe.kind(), definition.interval, move || {
+        let check = InProcessCheck::graded(
+            definition.probe.check_type().name(),
+            definition.interval,
+            move || {
                 let shared = Arc::clone(&shared);
                 async move {
                     let (definition, context) = &*shared;
                     let report = probe(definition, context).await;
                     (report.status, report.output)
                 }
-            });
+            },
+        );
 
         // The probe's own timeout must come first, because its output names the address.
         check
