@@ -1,7 +1,7 @@
 //! The state of a move from Consul, which the bridge stores and the servers act on.
 //!
-//! The registry has it in a row. [`PRIVATE`], the keys under it and [`ACTIVE`] are where the first
-//! build of 0.6.0 stored it.
+//! The registry has it in a row. A data directory or a snapshot may also have it in the keys under
+//! [`PRIVATE`], which the `stored` modules of the control node read.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -93,7 +93,7 @@ pub enum CheckOwner {
     Catalog,
 }
 
-/// The fields of a check that every release stores.
+/// The fields of a check that are stored by their position, so none can be added.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Check {
     /// The node it belongs to.

@@ -1,6 +1,6 @@
 //! What the result of a check says beyond its status: the phase of the instance, and why it fails.
 //!
-//! A name that only a later release knows is read as the default.
+//! An unknown name is read as the default.
 
 use serde::{Deserialize, Serialize};
 
@@ -66,8 +66,8 @@ impl Condition {
         }
     }
 
-    /// The parameters by which a heartbeat states the condition. Consul and earlier releases ignore
-    /// an unknown parameter, but refuse an unknown field of the body.
+    /// The parameters by which a heartbeat states the condition. Consul ignores an unknown
+    /// parameter, but refuses an unknown field of the body.
     #[must_use]
     pub fn to_query(self) -> String {
         format!("phase={}&cause={}", name(self.phase), name(self.cause))

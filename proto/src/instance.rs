@@ -47,7 +47,7 @@ pub struct ServiceAddress {
     pub port: u16,
 }
 
-/// The fields of an instance that every release stores.
+/// The fields of an instance that are stored by their position, so none can be added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// The id, unique on its node.

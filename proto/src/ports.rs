@@ -1,7 +1,7 @@
 //! The named ports of an instance, and the name under which callers select one.
 //!
-//! The ports are stored as metadata, which nodes, cache files and clients of every release carry
-//! unchanged. The default port is the port of the instance.
+//! The ports are stored as metadata, which Consul, its clients and cache files carry unchanged.
+//! The default port is the port of the instance.
 
 /// The metadata key of the named ports. Its value has the form `http=8080,grpc=9090`.
 pub const PORTS_META: &str = "callboard-ports";

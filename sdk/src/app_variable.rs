@@ -1,8 +1,5 @@
 //! The environment variables that describe an application, for its client and its registration.
 
-/// In the order of precedence. The second prefix is the sidecar's, and deprecated for the SDK.
-const PREFIXES: [&str; 2] = ["CALLBOARD_APP_", "CALLBOARD_SIDECAR_"];
-
 /// A variable that is set, and not empty.
 pub(crate) struct AppVariable {
     /// With its prefix.
@@ -13,11 +10,9 @@ pub(crate) struct AppVariable {
 impl AppVariable {
     /// Finds the variable for a setting such as `PORT`. `read` returns the value of one variable.
     pub(crate) fn find(read: &dyn Fn(&str) -> Option<String>, setting: &str) -> Option<Self> {
-        PREFIXES.iter().find_map(|prefix| {
-            let name = format!("{prefix}{setting}");
-            let value = read(&name).filter(|value| !value.is_empty())?;
-            Some(AppVariable { name, value })
-        })
+        let name = format!("CALLBOARD_APP_{setting}");
+        let value = read(&name).filter(|value| !value.is_empty())?;
+        Some(AppVariable { name, value })
     }
 }
 
@@ -26,14 +21,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sidecars_name_counts_unless_the_applications_is_set() {
-        for (own, found) in [("81", "81"), ("", "80")] {
-            let read = |name: &str| match name {
-                "CALLBOARD_APP_PORT" => Some(own.to_owned()),
-                "CALLBOARD_SIDECAR_PORT" => Some("80".to_owned()),
-                _ => None,
-            };
-            assert_eq!(AppVariable::find(&read, "PORT").unwrap().value, found);
+    fn an_empty_variable_counts_as_unset() {
+        for (value, found) in [("81", Some("81")), ("", None)] {
+            let read = |name: &str| (name == "CALLBOARD_APP_PORT").then(|| value.to_owned());
+            let variable = AppVariable::find(&read, "PORT");
+            assert_eq!(variable.map(|it| it.value).as_deref(), found);
         }
     }
 }

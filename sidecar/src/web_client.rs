@@ -31,11 +31,11 @@ impl WebClient {
             Some(options) => (Dialer::Tls(Tls::new(options)?), 443),
             None => (Dialer::Tcp, 80),
         };
-        let pool = Pool::new(PoolSettings {
-            dialer,
-            connect_timeout,
-            ..PoolSettings::default()
-        });
+        let pool = Pool::new(
+            PoolSettings::default()
+                .dialer(dialer)
+                .connect_timeout(connect_timeout),
+        );
         Ok(WebClient { pool, default_port })
     }
 

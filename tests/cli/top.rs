@@ -97,7 +97,7 @@ fn the_sdk_reports_its_latency_and_calls_that_found_no_endpoint() {
     let builder = Client::builder()
         .server(node.http.address.to_string())
         .discover_timeout(LONG);
-    let client = builder.caller("job").time_calls(true).build().unwrap();
+    let client = builder.caller("job").build().unwrap();
     let [api, none] =
         ["api", "none"].map(|name| client.http::<Full<Bytes>>(name, Policy::default()).unwrap());
     let edges = wait::until("a summary of both services", LONG, || {

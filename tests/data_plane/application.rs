@@ -305,10 +305,7 @@ async fn reachable_instances_are_kept_when_the_registry_lost_its_data() {
         }
     };
     register_all();
-    let hold = MassRemovalSettings {
-        hold: Duration::from_secs(15),
-        ..MassRemovalSettings::default()
-    };
+    let hold = MassRemovalSettings::default().hold(Duration::from_secs(15));
     let builder = Client::builder()
         .server(format!("http://{}", http.address))
         .mass_removal(hold);
@@ -372,10 +369,7 @@ fn a_deregistration_applies_at_once_while_a_restore_is_doubted() {
     for (has_streams, instances) in [(true, 1), (true, 3), (false, 1), (false, 3)] {
         let node = Node::dev();
         let before = node.http.get("/v1/snapshot").ok().body;
-        let hold = MassRemovalSettings {
-            hold: Duration::from_secs(3600),
-            ..MassRemovalSettings::default()
-        };
+        let hold = MassRemovalSettings::default().hold(Duration::from_secs(3600));
         let builder = Client::builder()
             .server(format!("http://{}", node.http.address))
             .mass_removal(hold);

@@ -37,7 +37,7 @@ fn run(node: &Node, block: &str) {
 
 fn start(node: &Node, token: &str, cache: &Path) -> Process {
     let mut command = Command::new(binaries::example("live_settings"));
-    command.env("CALLBOARD_SIDECAR_CACHE_DIR", cache);
+    command.env("CALLBOARD_APP_CACHE_DIR", cache);
     Process::start(with_node(&mut command, node, token))
 }
 

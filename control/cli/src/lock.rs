@@ -96,11 +96,9 @@ impl Lock {
             return Err(Failure::usage("Lock holder limit must be positive"));
         }
         let default_name = || format!("Lock for {:?} at {:?}", self.program.join(" "), self.prefix);
-        let mut settings = SessionSettings {
-            name: self.name.clone().unwrap_or_else(default_name),
-            ttl,
-            ..SessionSettings::default()
-        };
+        let mut settings = SessionSettings::default()
+            .name(self.name.clone().unwrap_or_else(default_name))
+            .ttl(ttl);
 
         if let Some(delay) = &self.lock_delay {
             settings.lock_delay = time("-lock-delay", delay)?;

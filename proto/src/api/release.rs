@@ -116,8 +116,6 @@ pub enum ReleaseState {
     /// The new version gets all calls.
     Promoted,
     /// The new version gets no calls.
-    // Earlier servers say `stopped` of a release whose rules another writer has changed.
-    #[serde(alias = "stopped")]
     Aborted,
 }
 

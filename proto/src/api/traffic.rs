@@ -283,7 +283,7 @@ pub struct ServiceCalls {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
     /// Whether the requests told their servers that the caller reports them, so that the servers
-    /// do not. False for raw connections, and for callers of earlier releases.
+    /// do not. False for raw connections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub marked: bool,
     /// Whether all of `Calls` still wait, and no earlier call has ended in this period. Without it,
@@ -559,7 +559,7 @@ pub enum EjectionCause {
     Outlier,
     /// The registry says that several callers fail at it.
     Peers,
-    /// A cause of a later release.
+    /// A cause that this build does not know.
     #[serde(other)]
     Other,
 }
@@ -574,8 +574,8 @@ pub struct TrafficReceipt {
     pub stored: bool,
     /// When the next summary is expected, in milliseconds.
     pub next_ms: u32,
-    /// Whether the leader knows routes, samples and served calls. Earlier releases log them as
-    /// unknown fields.
+    /// Whether the leader knows routes, samples and served calls. A caller may leave them out
+    /// otherwise.
     pub detailed: bool,
     /// Whether it also knows latencies, classes of status, waits and the lives of processes.
     pub diagnoses: bool,

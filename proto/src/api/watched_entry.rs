@@ -20,7 +20,7 @@ pub struct WatchedEntry {
     /// The row as Consul has it.
     #[serde(flatten)]
     pub entry: ServiceEntry,
-    /// The conditions of its critical checks. Consul and earlier releases state none.
+    /// The conditions of its critical checks. Consul states none.
     #[serde(
         deserialize_with = "null_as_empty",
         skip_serializing_if = "BTreeMap::is_empty"

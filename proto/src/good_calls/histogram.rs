@@ -26,7 +26,7 @@ impl Histogram {
         }
         times.0.retain(|(_, calls)| *calls > 0.0);
 
-        // Earlier releases do not say which of their times are those of errors.
+        // The buckets of a summary are optional, and may contradict its counts.
         if times.0.is_empty() || times.calls() > row.good() as f64 {
             return Self::of_typical(row.good() as f64, row.typical_us);
         }

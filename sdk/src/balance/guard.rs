@@ -392,6 +392,7 @@ fn elapsed_us(begun_us: u64, now_us: u64) -> u32 {
 
 /// Says why no endpoint could be picked. No call was counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct NoEndpoint {
     /// The service asked for.
     pub service: Arc<str>,

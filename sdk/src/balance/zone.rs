@@ -31,6 +31,7 @@ const LEAST: f64 = 0.1;
 
 /// Holds the settings of the calls that go from the local zone to others.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct ZoneSpillover {
     /// How much more than the mean load the local zone gets before calls go to other zones.
     pub overprovision: f64,
@@ -45,6 +46,22 @@ impl Default for ZoneSpillover {
             overprovision: 1.4,
             demand: None,
         }
+    }
+}
+
+impl ZoneSpillover {
+    /// Sets [`overprovision`](field@Self::overprovision).
+    #[must_use]
+    pub fn overprovision(mut self, overprovision: f64) -> Self {
+        self.overprovision = overprovision;
+        self
+    }
+
+    /// Sets [`demand`](field@Self::demand).
+    #[must_use]
+    pub fn demand(mut self, demand: Option<f64>) -> Self {
+        self.demand = demand;
+        self
     }
 }
 

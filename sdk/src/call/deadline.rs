@@ -32,6 +32,7 @@ pub struct Deadline(Instant);
 
 /// The context that the calls of a handler inherit from the request that it serves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PropagatedContext {
     /// The deadline of the request.
     pub deadline: Option<Deadline>,

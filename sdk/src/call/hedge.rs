@@ -17,6 +17,7 @@ const SAMPLES_PER_REFRESH: u64 = 64;
 
 /// When to hedge.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
 pub struct HedgeSettings {
     /// The share of responses that arrive in time: 0.95 hedges about 5 % of the calls.
     pub percentile: f64,
@@ -33,6 +34,29 @@ impl Default for HedgeSettings {
             floor: Duration::from_millis(2),
             cap: Duration::from_secs(1),
         }
+    }
+}
+
+impl HedgeSettings {
+    /// Sets [`percentile`](field@Self::percentile).
+    #[must_use]
+    pub fn percentile(mut self, percentile: f64) -> Self {
+        self.percentile = percentile;
+        self
+    }
+
+    /// Sets [`floor`](field@Self::floor).
+    #[must_use]
+    pub fn floor(mut self, floor: Duration) -> Self {
+        self.floor = floor;
+        self
+    }
+
+    /// Sets [`cap`](field@Self::cap).
+    #[must_use]
+    pub fn cap(mut self, cap: Duration) -> Self {
+        self.cap = cap;
+        self
     }
 }
 

@@ -17,6 +17,7 @@ const FALL_WEIGHT: f64 = 0.2;
 
 /// Settings of the concurrency limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
 pub struct LimitSettings {
     /// The initial limit.
     pub initial: u32,
@@ -45,6 +46,57 @@ impl Default for LimitSettings {
             smoothing: 0.2,
             long_windows: 600,
         }
+    }
+}
+
+impl LimitSettings {
+    /// Sets [`initial`](field@Self::initial).
+    #[must_use]
+    pub fn initial(mut self, initial: u32) -> Self {
+        self.initial = initial;
+        self
+    }
+
+    /// Sets [`min`](field@Self::min).
+    #[must_use]
+    pub fn min(mut self, min: u32) -> Self {
+        self.min = min;
+        self
+    }
+
+    /// Sets [`max`](field@Self::max).
+    #[must_use]
+    pub fn max(mut self, max: u32) -> Self {
+        self.max = max;
+        self
+    }
+
+    /// Sets [`tolerance`](field@Self::tolerance).
+    #[must_use]
+    pub fn tolerance(mut self, tolerance: f64) -> Self {
+        self.tolerance = tolerance;
+        self
+    }
+
+    /// Sets [`queue`](field@Self::queue).
+    #[must_use]
+    pub fn queue(mut self, queue: f64) -> Self {
+        self.queue = queue;
+        self
+    }
+
+    /// Sets [`smoothing`](field@Self::smoothing).
+    #[must_use]
+    pub fn smoothing(mut self, smoothing: f64) -> Self {
+        self.smoothing = smoothing;
+        self
+    }
+
+    /// Sets [`long_windows`](field@Self::long_windows).
+    #[must_use]
+    pub fn long_windows(mut self, long_windows: u32) -> Self {
+        self.long_windows = long_windows;
+        self
     }
 }
 

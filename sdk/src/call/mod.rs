@@ -53,7 +53,7 @@ pub(crate) mod served;
 mod service;
 mod settings;
 mod span;
-pub(crate) mod stats;
+mod stats;
 mod tcp;
 pub(crate) mod telemetry;
 pub(crate) mod time_limits;
@@ -87,7 +87,6 @@ pub(crate) use served::ITSELF;
 pub(crate) use served::{ServedCall, ServedLog};
 pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
-pub(crate) use stats::CallTotals;
 pub use stats::{CallCounts, CallStats, ServiceCallStats};
 pub use tcp::{ConnectSettings, Connector, ServiceStream};
 #[cfg(feature = "metrics")]

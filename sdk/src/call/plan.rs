@@ -346,7 +346,7 @@ impl<'a> CallPlan<'a> {
 
     /// Records that the call has its connection, or a response that is not one of HTTP.
     pub(crate) fn succeeded(&self) {
-        self.destination.stats.answered(self.begun);
+        self.destination.stats.answered();
         telemetry::call_ended(&self.destination.balancer, self.begun);
     }
 

@@ -280,15 +280,6 @@ impl ResolvedRules {
         shares.last().map_or(0, |(target, _)| *target)
     }
 
-    /// Returns the position of the first target that gets calls of a target: itself, or one of its
-    /// failover.
-    #[must_use]
-    pub fn serving_target(&self, target: usize) -> usize {
-        self.shares(target, &[])
-            .first()
-            .map_or(target, |(serving, _)| *serving)
-    }
-
     /// Returns the positions of the targets that get calls of a target, with their shares.
     /// `cut_off` names services whose link is down, for watches that cannot know it.
     #[must_use]

@@ -83,6 +83,7 @@ impl Default for HttpSettings {
 /// and fails with [`super::Reason::Overloaded`] when all have. By default there are no limits
 /// except those of the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct BreakerSettings {
     /// Requests in flight, counted over the whole process.
     pub requests_max: u32,
@@ -99,5 +100,28 @@ impl Default for BreakerSettings {
             connections_max: u32::MAX,
             pending_max: u32::MAX,
         }
+    }
+}
+
+impl BreakerSettings {
+    /// Sets [`requests_max`](field@Self::requests_max).
+    #[must_use]
+    pub fn requests_max(mut self, requests_max: u32) -> Self {
+        self.requests_max = requests_max;
+        self
+    }
+
+    /// Sets [`connections_max`](field@Self::connections_max).
+    #[must_use]
+    pub fn connections_max(mut self, connections_max: u32) -> Self {
+        self.connections_max = connections_max;
+        self
+    }
+
+    /// Sets [`pending_max`](field@Self::pending_max).
+    #[must_use]
+    pub fn pending_max(mut self, pending_max: u32) -> Self {
+        self.pending_max = pending_max;
+        self
     }
 }

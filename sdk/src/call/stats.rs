@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use callboard_proto::api::traffic::{BOUNDS_US, Durations};
 use http::StatusCode;
-use tokio::time::Instant;
 
 use crate::error::Reason;
 
@@ -25,36 +23,11 @@ pub struct CallStats {
     hedges: AtomicU64,
     hedges_won: AtomicU64,
     refused_by_budget: AtomicU64,
-    /// None unless calls are timed.
-    durations: Option<Box<[AtomicU64; BOUNDS_US.len() + 1]>>,
-}
-
-/// The totals that a traffic summary needs in addition to the counters of endpoints, each since the
-/// start.
-pub trait CallTotals: Send + Sync {
-    /// Returns the number of calls that found no endpoint, or none below its limits.
-    fn without_endpoint(&self) -> u64;
-    /// Returns the numbers of calls with a response, by duration.
-    fn durations(&self) -> Durations;
-}
-
-impl CallTotals for CallStats {
-    fn without_endpoint(&self) -> u64 {
-        let counts = self.counts();
-        counts.failed(Reason::NoEndpoint) + counts.failed(Reason::Overloaded)
-    }
-
-    fn durations(&self) -> Durations {
-        std::array::from_fn(|bucket| {
-            self.durations
-                .as_ref()
-                .map_or(0, |counts| counts[bucket].load(Relaxed))
-        })
-    }
 }
 
 /// The counters of one service and policy.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct ServiceCallStats {
     /// The called service.
     pub service: Arc<str>,
@@ -106,13 +79,6 @@ impl CallCounts {
 }
 
 impl CallStats {
-    pub(crate) fn new(timed: bool) -> Self {
-        Self {
-            durations: timed.then(Box::default),
-            ..Self::default()
-        }
-    }
-
     /// Reads the counters.
     #[must_use]
     pub fn counts(&self) -> CallCounts {
@@ -128,6 +94,13 @@ impl CallStats {
         }
     }
 
+    /// Returns the number of calls that found no endpoint, or none below its limits. The counters
+    /// of endpoints lack these.
+    pub(crate) fn without_endpoint(&self) -> u64 {
+        let counts = self.counts();
+        counts.failed(Reason::NoEndpoint) + counts.failed(Reason::Overloaded)
+    }
+
     pub(super) fn begin(&self) {
         self.calls.fetch_add(1, Relaxed);
     }
@@ -139,14 +112,8 @@ impl CallStats {
         self.responses[first_digit - 1].fetch_add(1, Relaxed);
     }
 
-    pub(super) fn answered(&self, begun: Instant) {
+    pub(super) fn answered(&self) {
         self.answered.fetch_add(1, Relaxed);
-
-        if let Some(durations) = &self.durations {
-            let micros = begun.elapsed().as_micros();
-            let bucket = BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros);
-            durations[bucket].fetch_add(1, Relaxed);
-        }
     }
 
     #[cold]

@@ -33,6 +33,7 @@ use crate::snapshot::Member;
 
 /// Settings of a [`Connector`].
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct ConnectSettings {
     /// The timeout of one connection.
     pub timeout: Duration,
@@ -49,6 +50,29 @@ impl Default for ConnectSettings {
             attempts_max: 3,
             dialer: Dialer::Tcp,
         }
+    }
+}
+
+impl ConnectSettings {
+    /// Sets [`timeout`](field@Self::timeout).
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sets [`attempts_max`](field@Self::attempts_max).
+    #[must_use]
+    pub fn attempts_max(mut self, attempts_max: usize) -> Self {
+        self.attempts_max = attempts_max;
+        self
+    }
+
+    /// Sets [`dialer`](field@Self::dialer).
+    #[must_use]
+    pub fn dialer(mut self, dialer: Dialer) -> Self {
+        self.dialer = dialer;
+        self
     }
 }
 
@@ -389,8 +413,8 @@ impl AsyncRead for ServiceStream {
     }
 }
 
-/// Returns whether the first bytes of an instance in the mesh refuse a stream in plaintext. Envoy and
-/// earlier releases send any fatal alert of TLS (RFC 8446 section 5.1).
+/// Returns whether the first bytes of an instance in the mesh refuse a stream in plaintext. Envoy sends
+/// any fatal alert of TLS (RFC 8446 section 5.1).
 fn refuses_plaintext(first: &[u8]) -> bool {
     // The type of the record, its version, its length of two bytes, and the level.
     matches!(first, [21, 3, _, 0, 2, 2, ..]) || first == Rejection::PLAINTEXT_STATUS_LINE.as_bytes()

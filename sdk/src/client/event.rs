@@ -15,6 +15,7 @@ use crate::watch::{BlockingQuery, EventWatch, QueryLoop, query_settings};
 
 /// Which nodes receive an event: regular expressions, empty for all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct EventFilter {
     /// Matches the names of nodes.
     pub node: String,
@@ -22,6 +23,29 @@ pub struct EventFilter {
     pub service: String,
     /// Matches the tags of these services; requires `service`.
     pub tag: String,
+}
+
+impl EventFilter {
+    /// Sets [`node`](field@Self::node).
+    #[must_use]
+    pub fn node(mut self, node: impl Into<String>) -> Self {
+        self.node = node.into();
+        self
+    }
+
+    /// Sets [`service`](field@Self::service).
+    #[must_use]
+    pub fn service(mut self, service: impl Into<String>) -> Self {
+        self.service = service.into();
+        self
+    }
+
+    /// Sets [`tag`](field@Self::tag).
+    #[must_use]
+    pub fn tag(mut self, tag: impl Into<String>) -> Self {
+        self.tag = tag.into();
+        self
+    }
 }
 
 /// User events: fired, listed and watched. [`Client::events`] returns it.

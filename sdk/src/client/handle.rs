@@ -12,8 +12,7 @@ use super::base::Base;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
-    CallTotals, Declarations, HealthPaths, HttpService, HttpSettings, RulesWatch, ServedLog,
-    ServiceRules,
+    Declarations, HealthPaths, HttpService, HttpSettings, RulesWatch, ServedLog, ServiceRules,
 };
 use crate::config::ClientBuilder;
 use crate::error::Error;
@@ -312,12 +311,6 @@ impl Client {
         let task = Arc::clone(&self.base.traffic).run(Arc::clone(self.api()), snapshots);
         self.base.registry.tasks().spawn_until(&end, task);
         end.drop_guard()
-    }
-
-    /// Includes counters of the calls to a service in the traffic summaries, for as long as they
-    /// exist.
-    pub(crate) fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
-        self.base.traffic.add(service, totals);
     }
 
     /// Tells the registry the state of an edge with each traffic summary from now on.

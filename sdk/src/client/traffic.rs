@@ -17,8 +17,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use callboard_proto::api::traffic::{
-    Durations, ENDPOINTS_MAX, EdgeState, EndpointCalls, INTERVAL_MS, ProcessLife, ServiceCalls,
-    TrafficSummary,
+    ENDPOINTS_MAX, EdgeState, EndpointCalls, INTERVAL_MS, ProcessLife, ServiceCalls, TrafficSummary,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -27,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use self::delivery::Delivery;
 use self::limits::limit_size;
 use self::served::add_served;
-use crate::call::{CallTotals, ServedLog};
+use crate::call::{CallStats, ServedLog};
 use crate::config::ClientBuilder;
 use crate::endpoint::{EjectionState, EndpointKey, Period};
 use crate::registry::{Api, host_name, wrong_clock};
@@ -64,9 +63,8 @@ pub(super) struct Traffic {
 /// Counters of a service, with their values at the last summary.
 struct ServiceBaseline {
     service: String,
-    totals: Weak<dyn CallTotals>,
+    totals: Weak<CallStats>,
     without_endpoint: u64,
-    durations: Durations,
 }
 
 /// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that
@@ -145,14 +143,13 @@ impl Traffic {
     }
 
     /// Includes counters in the summaries for as long as they exist.
-    pub(super) fn add(&self, service: &str, totals: Weak<dyn CallTotals>) {
+    pub(super) fn add(&self, service: &str, totals: Weak<CallStats>) {
         let mut service_baselines = self.service_baselines.lock();
         service_baselines.retain(|baseline| baseline.totals.strong_count() > 0);
         service_baselines.push(ServiceBaseline {
             service: service.to_owned(),
             totals,
             without_endpoint: 0,
-            durations: [0; 16],
         });
     }
 
@@ -383,10 +380,6 @@ impl ServiceBaseline {
         let failed = increase(&mut self.without_endpoint, totals.without_endpoint());
         report.calls += failed;
         report.errors += failed;
-
-        for (bucket, total) in totals.durations().into_iter().enumerate() {
-            report.durations[bucket] += increase(&mut self.durations[bucket], total);
-        }
     }
 }
 

@@ -24,6 +24,7 @@ const BACKOFF_STEPS_MAX: usize = 5;
 
 /// A value with the index that a compare-and-swap needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Versioned<T> {
     /// The value.
     pub value: T,

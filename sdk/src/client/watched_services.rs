@@ -137,8 +137,8 @@ impl WatchedServices {
         }
 
         Arc::clone(calls.entry(key).or_insert_with_key(|(service, _)| {
-            let stats = Arc::new(CallStats::new(base.config.time_calls));
-            base.traffic.add(service, Arc::downgrade(&stats) as _);
+            let stats = Arc::new(CallStats::default());
+            base.traffic.add(service, Arc::downgrade(&stats));
             stats
         }))
     }

@@ -42,7 +42,6 @@ pub struct ClientBuilder {
     pub(crate) follow_rules: bool,
     pub(crate) report_traffic: Option<bool>,
     pub(crate) caller: Option<String>,
-    pub(crate) time_calls: bool,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) wait: Duration,
@@ -126,7 +125,6 @@ impl Default for ClientBuilder {
             ejection: Ejection::default(),
             http2_ping: None,
             clock: Clock::process(),
-            time_calls: false,
 
             // Registrations and sessions.
             audit_every: Duration::from_secs(30),
@@ -256,14 +254,6 @@ impl ClientBuilder {
     /// the client registers, or `unnamed`.
     pub fn caller(mut self, name: impl Into<String>) -> Self {
         self.caller = Some(name.into());
-        self
-    }
-
-    /// Sets whether traffic summaries include the time of whole calls of [`crate::Client::http`].
-    /// Only control nodes of earlier releases need it for their percentiles. Off by default, because
-    /// each call then reads the clock once more.
-    pub fn time_calls(mut self, on: bool) -> Self {
-        self.time_calls = on;
         self
     }
 

@@ -56,7 +56,7 @@ impl ClientBuilder {
     /// `CALLBOARD_APP_CACHE_DIR`, `CALLBOARD_APP_AUTH_METHOD` and
     /// `CALLBOARD_APP_BEARER_TOKEN_FILE` for a [login](Self::login),
     /// `CALLBOARD_APP_NODE` and `CALLBOARD_APP_NODE_ADDRESS`. [`crate::Service::or_env`]
-    /// reads those of the instance. Their deprecated names begin with `CALLBOARD_SIDECAR_`.
+    /// reads those of the instance.
     pub fn from_env() -> Self {
         Self::from_variables(&variable)
     }
@@ -424,8 +424,8 @@ mod tests {
             ("Basic dXNlcjpwYXNz", "Basic dXNlcjo=")
         );
         let node = [
-            ("CALLBOARD_SIDECAR_NODE", "n1"),
-            ("CALLBOARD_SIDECAR_NODE_ADDRESS", "10.0.0.1"),
+            ("CALLBOARD_APP_NODE", "n1"),
+            ("CALLBOARD_APP_NODE_ADDRESS", "10.0.0.1"),
         ];
         assert_eq!(
             from(&node).node,

@@ -25,6 +25,7 @@ const OVERLOAD_LASTS_MS: u64 = 15_000;
 
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Ejection {
     /// The number of consecutive failures or timeouts on open connections that ejects an endpoint,
     /// unless its peers fail alike. With [`Self::outliers`], half as many are enough where
@@ -58,6 +59,41 @@ impl Default for Ejection {
 }
 
 impl Ejection {
+    /// Sets [`failures_max`](field@Self::failures_max).
+    #[must_use]
+    pub fn failures_max(mut self, failures_max: u32) -> Self {
+        self.failures_max = failures_max;
+        self
+    }
+
+    /// Sets [`pause_base`](field@Self::pause_base).
+    #[must_use]
+    pub fn pause_base(mut self, pause_base: Duration) -> Self {
+        self.pause_base = pause_base;
+        self
+    }
+
+    /// Sets [`pause_max`](field@Self::pause_max).
+    #[must_use]
+    pub fn pause_max(mut self, pause_max: Duration) -> Self {
+        self.pause_max = pause_max;
+        self
+    }
+
+    /// Sets [`share_max`](field@Self::share_max).
+    #[must_use]
+    pub fn share_max(mut self, share_max: u32) -> Self {
+        self.share_max = share_max;
+        self
+    }
+
+    /// Sets [`outliers`](field@Self::outliers).
+    #[must_use]
+    pub fn outliers(mut self, outliers: Option<Outliers>) -> Self {
+        self.outliers = outliers;
+        self
+    }
+
     /// Returns the duration in milliseconds of the `level`-th ejection in a row (levels start at
     /// 1): the base doubled per level, capped, less up to a quarter by `random`, so that
     /// clients that ejected an endpoint together do not return to it together.

@@ -59,7 +59,7 @@ pub enum HiddenBy {
     NodeRead,
     /// `service:read` on the service or its proxy.
     ServiceRead,
-    /// Consul and earlier releases do not name it.
+    /// Consul does not name it.
     Unknown,
 }
 

@@ -40,6 +40,7 @@ pub struct Load {
 
 /// A load report with its age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Report {
     /// The load.
     pub load: Load,

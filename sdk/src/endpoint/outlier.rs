@@ -5,6 +5,7 @@ use std::time::Duration;
 /// Holds the settings of outlier detection. While it is on, an endpoint is compared with its peers
 /// after each call that was not good, and the registry's verdicts are followed.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Outliers {
     /// The time without an ejection that halves the next one.
     pub interval: Duration,
@@ -26,6 +27,27 @@ impl Default for Outliers {
 }
 
 impl Outliers {
+    /// Sets [`interval`](field@Self::interval).
+    #[must_use]
+    pub fn interval(mut self, interval: Duration) -> Self {
+        self.interval = interval;
+        self
+    }
+
+    /// Sets [`pause_base`](field@Self::pause_base).
+    #[must_use]
+    pub fn pause_base(mut self, pause_base: Duration) -> Self {
+        self.pause_base = pause_base;
+        self
+    }
+
+    /// Sets [`pause_max`](field@Self::pause_max).
+    #[must_use]
+    pub fn pause_max(mut self, pause_max: Duration) -> Self {
+        self.pause_max = pause_max;
+        self
+    }
+
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.interval.is_zero() {
             return Err(("ejection.outliers.interval", "must be more than 0".into()));

@@ -72,6 +72,7 @@ impl Reason {
 
 /// One failed attempt of a call.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Attempt {
     /// The ID of the instance.
     pub instance: String,
@@ -104,6 +105,7 @@ impl Attempt {
 
 /// A failed call.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct CallError {
     /// The stage at which the last attempt failed.
     pub reason: Reason,

@@ -1,6 +1,6 @@
 //! The internal methods of the client and its builder. Each calls the method of the same name.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +8,6 @@ use callboard_proto::api::traffic::{EdgeState, ProcessExit};
 use http::Method;
 
 use crate::call::served::ServedLog;
-use crate::call::stats::CallTotals;
 use crate::client::Client;
 use crate::error::Error;
 use crate::net::Address;
@@ -34,9 +33,6 @@ pub trait ClientExt {
         service: &str,
         health_paths: impl IntoIterator<Item = &'a str>,
     ) -> Arc<ServedLog>;
-
-    /// Includes counters of the calls to a service in the traffic summaries.
-    fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>);
 
     /// Tells the registry the state of an edge with each traffic summary.
     fn report_edge(&self, state: EdgeState);
@@ -78,10 +74,6 @@ impl ClientExt for Client {
         health_paths: impl IntoIterator<Item = &'a str>,
     ) -> Arc<ServedLog> {
         self.served_log(service, health_paths)
-    }
-
-    fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
-        self.summarize(service, totals)
     }
 
     fn report_edge(&self, state: EdgeState) {

@@ -44,7 +44,6 @@ pub mod call {
     pub use crate::call::removal::{REMOVED_GRACE, Removal};
     pub use crate::call::resolved_rules::{ResolvedRules, WatchService};
     pub use crate::call::served::{ServedCall, ServedLog};
-    pub use crate::call::stats::CallTotals;
     pub use crate::call::time_limits::DefaultResponseTimeout;
     pub use crate::call::trace_context::TraceParent;
 }

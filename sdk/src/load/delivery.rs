@@ -1,9 +1,9 @@
 //! How a server tells its caller why the application did not respond to a request: that the
 //! application never saw it ([`Undelivered`]), or that the connection to the application broke.
 //!
-//! Both statements are true for one hop only. Every release of the SDK and the sidecar removes or
-//! replaces `callboard-load` between two hops, but not every release knows [`UNDELIVERED`]. So each
-//! statement has a line in `callboard-load`, and is void without it. Pure.
+//! Both statements are true for one hop only. The SDK and the sidecar remove or replace
+//! `callboard-load` between two hops. So each statement has a line in `callboard-load`, and is void
+//! without it. Pure.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 

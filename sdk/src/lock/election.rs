@@ -27,6 +27,7 @@ pub struct Election {
 
 /// The leader of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Leader {
     /// The value with which the leader campaigned, such as its address.
     pub value: Bytes,
@@ -38,6 +39,7 @@ pub struct Leader {
 
 /// The observed state of an election.
 #[derive(Debug, Clone, Default)]
+#[non_exhaustive]
 pub struct Leadership {
     /// The leader; none between two leaders and while nothing is known. An outage of the registry
     /// does not change it.

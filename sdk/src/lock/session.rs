@@ -38,6 +38,7 @@ const PRESENCE_RETRY: Backoff = Backoff {
 
 /// Settings of a [`Session`].
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct SessionSettings {
     /// The name, for operators.
     pub name: String,
@@ -70,6 +71,48 @@ impl Default for SessionSettings {
 }
 
 impl SessionSettings {
+    /// Sets [`name`](field@Self::name).
+    #[must_use]
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    /// Sets [`ttl`](field@Self::ttl).
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = ttl;
+        self
+    }
+
+    /// Sets [`lock_delay`](field@Self::lock_delay).
+    #[must_use]
+    pub fn lock_delay(mut self, lock_delay: Duration) -> Self {
+        self.lock_delay = lock_delay;
+        self
+    }
+
+    /// Sets [`behavior`](field@Self::behavior).
+    #[must_use]
+    pub fn behavior(mut self, behavior: SessionBehavior) -> Self {
+        self.behavior = behavior;
+        self
+    }
+
+    /// Sets [`node_checks`](field@Self::node_checks).
+    #[must_use]
+    pub fn node_checks(mut self, node_checks: Vec<String>) -> Self {
+        self.node_checks = node_checks;
+        self
+    }
+
+    /// Sets [`service_checks`](field@Self::service_checks).
+    #[must_use]
+    pub fn service_checks(mut self, service_checks: Vec<String>) -> Self {
+        self.service_checks = service_checks;
+        self
+    }
+
     /// Validates the settings, and builds the request that creates the session.
     fn request(&self) -> Result<SessionRequest, Error> {
         if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {

@@ -263,8 +263,8 @@ impl Watcher {
         Ok(listing)
     }
 
-    /// Finds out the default by asking about a caller that no intention names. Consul and earlier
-    /// releases do not state `default_intention_policy`, but decide by it.
+    /// Finds out the default by asking about a caller that no intention names. Consul does not
+    /// state `default_intention_policy`, but decides by it.
     async fn query_default(&self) -> Result<Action, Error> {
         let path = format!(
             "/v1/connect/intentions/check?source={UNNAMED_CALLER}&destination={}",

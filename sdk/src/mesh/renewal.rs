@@ -242,7 +242,7 @@ impl Watcher {
                     }
                 }),
                 Update::Failed(error) if part == Part::Entry && is_unknown_kind(&error) => {
-                    // An older server of a cluster must not lift the restrictions that are known.
+                    // A Consul server without the kind must not lift the restrictions that are known.
                     if self.settings.entry().is_null() {
                         self.record(part, self.apply_and_cache(part, None, apply, writer));
                     }

@@ -16,6 +16,7 @@ pub enum Protocol {
 
 /// Settings of a connection pool.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct PoolSettings {
     /// The protocol.
     pub protocol: Protocol,
@@ -42,6 +43,50 @@ impl Default for PoolSettings {
             connections_max: 8192,
             dialer: Dialer::Tcp,
         }
+    }
+}
+
+impl PoolSettings {
+    /// Sets [`protocol`](field@Self::protocol).
+    #[must_use]
+    pub fn protocol(mut self, protocol: Protocol) -> Self {
+        self.protocol = protocol;
+        self
+    }
+
+    /// Sets [`connect_timeout`](field@Self::connect_timeout).
+    #[must_use]
+    pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
+        self.connect_timeout = connect_timeout;
+        self
+    }
+
+    /// Sets [`idle_timeout`](field@Self::idle_timeout).
+    #[must_use]
+    pub fn idle_timeout(mut self, idle_timeout: Duration) -> Self {
+        self.idle_timeout = idle_timeout;
+        self
+    }
+
+    /// Sets [`idle_max`](field@Self::idle_max).
+    #[must_use]
+    pub fn idle_max(mut self, idle_max: usize) -> Self {
+        self.idle_max = idle_max;
+        self
+    }
+
+    /// Sets [`connections_max`](field@Self::connections_max).
+    #[must_use]
+    pub fn connections_max(mut self, connections_max: usize) -> Self {
+        self.connections_max = connections_max;
+        self
+    }
+
+    /// Sets [`dialer`](field@Self::dialer).
+    #[must_use]
+    pub fn dialer(mut self, dialer: Dialer) -> Self {
+        self.dialer = dialer;
+        self
     }
 }
 

@@ -17,8 +17,7 @@ impl Service {
     /// | `CALLBOARD_APP_META` | [`Self::meta`] as `KEY=VALUE`, separated by commas |
     /// | `CALLBOARD_APP_TTL` | [`Self::ttl`], such as `10s`; replaces one that is set |
     ///
-    /// [`crate::Client::register`] fails when a variable cannot be used. Their deprecated names
-    /// begin with `CALLBOARD_SIDECAR_`.
+    /// [`crate::Client::register`] fails when a variable cannot be used.
     pub fn or_env(self) -> Self {
         self.or_variables(|name| std::env::var(name).ok())
     }
@@ -39,7 +38,7 @@ impl Service {
             match text.parse() {
                 Ok(port) => self.request.port = port,
                 // Ignore a value such as `tcp://…`: Kubernetes sets this variable by itself if a
-                // Service is named `callboard-app` or `callboard-sidecar`.
+                // Service is named `callboard-app`.
                 Err(_) if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) => {}
                 Err(_) => self.reject_variable(&name, &text, "a number from 1 to 65535"),
             }
@@ -104,7 +103,7 @@ mod tests {
             let find = |name: &str| {
                 variables
                     .iter()
-                    .find(|(given, _)| name == format!("CALLBOARD_SIDECAR_{given}"))
+                    .find(|(given, _)| name == format!("CALLBOARD_APP_{given}"))
             };
             service.or_variables(|name| find(name).map(|(_, value)| (*value).to_owned()))
         };

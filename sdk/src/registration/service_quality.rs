@@ -15,6 +15,7 @@ const PERIOD_LENGTH: Duration = Duration::from_secs(5);
 
 /// The service quality of the last half minute.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[non_exhaustive]
 pub struct Quality {
     /// Number of finished requests.
     pub requests: u64,

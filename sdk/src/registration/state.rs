@@ -41,6 +41,7 @@ pub enum Phase {
 
 /// The state of a registration.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct RegistrationState {
     /// The phase.
     pub phase: Phase,

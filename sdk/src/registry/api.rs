@@ -19,6 +19,7 @@ use crate::error::Error;
 
 /// A value that was read, with the metadata of the response.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Read<T> {
     /// The value.
     pub value: T,

@@ -15,6 +15,7 @@ static NO_BODY: Bytes = Bytes::new();
 
 /// A complete response with any status.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct ApiResponse {
     /// The status.
     pub status: StatusCode,

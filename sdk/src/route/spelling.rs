@@ -6,7 +6,7 @@
 use callboard_proto::enforce::normal_path;
 use http::{HeaderName, HeaderValue, Request, Uri};
 
-/// Carries the spelling to a port of the mesh. Envoy and earlier releases serve the normal form.
+/// Carries the spelling to a port of the mesh. Envoy serves the normal form.
 static PATH_HEADER: HeaderName = HeaderName::from_static("callboard-path");
 
 /// Both forms of a target, in the extensions of a request.

@@ -9,6 +9,7 @@ use super::{Member, Snapshot};
 
 /// Lists endpoints that joined, left or changed, each sorted by identity.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Change {
     /// Endpoints only the newer snapshot has.
     pub added: Vec<Arc<Member>>,

@@ -68,6 +68,8 @@ fn keep_summary(state: &mut State, call: &Call<'_>) -> Reply {
     receipt.stored = true;
     receipt.next_ms = INTERVAL_MS;
     receipt.detailed = true;
+    receipt.diagnoses = true;
+    receipt.counts_good_calls = true;
     Reply::json(&receipt)
 }
 

@@ -26,6 +26,7 @@ pub(super) struct Inner {
 
 /// Counts of received connections and requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Traffic {
     /// Accepted connections.
     pub connections: usize,

@@ -18,6 +18,7 @@ pub(crate) type Decoder<T> = Box<dyn Fn(&[u8]) -> Result<T, Cause> + Send + Sync
 
 /// The state of a key or config entry.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Value<T> {
     /// The last good value; none when the key does not exist.
     pub value: Option<Arc<T>>,

@@ -30,6 +30,7 @@ const RECHECK_MAX: Duration = Duration::from_secs(8);
 /// Settings for withholding an update that removes nearly all endpoints of a service.
 /// [`MassRemovalSettings::NONE`] applies every update.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[non_exhaustive]
 pub struct MassRemovalSettings {
     /// The share of callable endpoints that must disappear in one update, 0.7 by default. Rolling
     /// updates and the loss of one of three zones stay below it. The removal of all endpoints
@@ -49,6 +50,41 @@ pub struct MassRemovalSettings {
 }
 
 impl MassRemovalSettings {
+    /// Sets [`share`](field@Self::share).
+    #[must_use]
+    pub fn share(mut self, share: f64) -> Self {
+        self.share = share;
+        self
+    }
+
+    /// Sets [`least`](field@Self::least).
+    #[must_use]
+    pub fn least(mut self, least: usize) -> Self {
+        self.least = least;
+        self
+    }
+
+    /// Sets [`hold`](field@Self::hold).
+    #[must_use]
+    pub fn hold(mut self, hold: Duration) -> Self {
+        self.hold = hold;
+        self
+    }
+
+    /// Sets [`samples`](field@Self::samples).
+    #[must_use]
+    pub fn samples(mut self, samples: usize) -> Self {
+        self.samples = samples;
+        self
+    }
+
+    /// Sets [`connect_timeout`](field@Self::connect_timeout).
+    #[must_use]
+    pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
+        self.connect_timeout = connect_timeout;
+        self
+    }
+
     /// Immediately applies every update that the leader confirms.
     pub const NONE: Self = Self {
         share: 1.0,

@@ -1,9 +1,8 @@
 //! The endpoints at which a service accepts mutual TLS, joined from two watches.
 //!
-//! `/v1/health/connect` lists proxies and native instances. Servers of earlier releases accept
-//! mutual TLS without being registered as native, so they are taken from `/v1/health/service`. An
-//! instance that turns out to have no certificate fails the handshake, and gets none of the
-//! caller's data.
+//! `/v1/health/connect` lists proxies and native instances. A program may also accept mutual TLS
+//! without registering as native, so such instances are taken from `/v1/health/service`. One that
+//! turns out to have no certificate fails the handshake, and gets none of the caller's data.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -134,7 +133,7 @@ fn endpoints(instances: &Snapshot, declared: &Snapshot) -> Vec<Endpoint> {
             return true;
         }
         let is_native = declared.find(instance.id(), instance.node()).is_some();
-        // The SDK registers a start time, and its earlier releases did not register as native.
+        // Only the SDK registers a start time. Its program may use `Mesh::accept` on any port.
         let is_of_sdk = instance.started().is_some();
         is_native || (is_of_sdk && !has_proxy(instance, &proxied))
     });

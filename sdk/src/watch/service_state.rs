@@ -88,6 +88,7 @@ impl Freshness {
 
 /// An update that is withheld because it removes nearly all endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct WithheldUpdate {
     /// How many endpoints the registry no longer lists.
     pub missing: usize,
@@ -97,6 +98,7 @@ pub struct WithheldUpdate {
 
 /// The state of one watch.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct WatchView {
     /// The service.
     pub service: Arc<str>,

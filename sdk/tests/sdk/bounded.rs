@@ -134,10 +134,7 @@ impl World {
             .collect();
         let balancer: Balancer =
             Catalog::fixed([("web", rows)]).balancer("web", Policy::Rendezvous.bounded(factor));
-        let pool = PoolSettings {
-            dialer: Dialer::Memory(self.memory.clone()),
-            ..PoolSettings::default()
-        };
+        let pool = PoolSettings::default().dialer(Dialer::Memory(self.memory.clone()));
         let budget = RetryBudget::new(0.0, 0);
         Calls::with(
             balancer,
@@ -451,10 +448,7 @@ async fn a_refusal_that_comes_after_a_hedge_leaves_the_call_to_the_hedge() {
     let rows = ["first", "second"].map(|host| Endpoint::new(host, host, 80));
     let balancer =
         Catalog::fixed([("web", rows)]).balancer("web", Policy::custom("first", |_| First));
-    let pool = PoolSettings {
-        dialer: Dialer::Memory(memory),
-        ..PoolSettings::default()
-    };
+    let pool = PoolSettings::default().dialer(Dialer::Memory(memory));
     let settings = HttpSettings {
         pool,
         hedge: Some(HedgeSettings::default()),

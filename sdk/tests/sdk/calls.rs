@@ -463,10 +463,7 @@ async fn an_upgraded_connection_is_passed_to_the_caller() {
 #[tokio::test]
 async fn http2_shares_one_connection() {
     let (address, received) = echo().await;
-    let pool = PoolSettings {
-        protocol: Protocol::Http2,
-        ..PoolSettings::default()
-    };
+    let pool = PoolSettings::default().protocol(Protocol::Http2);
     let calls = Calls::with(
         balancer(&[address]),
         HttpSettings {

@@ -31,10 +31,7 @@ fn a_call_does_not_use_the_connection_of_an_idle_runtime() {
     for protocol in [Protocol::Http1, Protocol::Http2] {
         let (address, received) = servers.block_on(backend::echo());
         let settings = HttpSettings {
-            pool: PoolSettings {
-                protocol,
-                ..PoolSettings::default()
-            },
+            pool: PoolSettings::default().protocol(protocol),
             ..HttpSettings::default()
         };
         let balancer = backend::catalog(&[address]).balancer("users", Policy::default());

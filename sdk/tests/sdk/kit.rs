@@ -237,10 +237,7 @@ async fn a_missed_heartbeat_makes_the_check_critical_after_the_ttl() {
 async fn a_session_ends_when_its_check_becomes_critical() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let settings = SessionSettings {
-        service_checks: vec!["service:web-1".into()],
-        ..SessionSettings::default()
-    };
+    let settings = SessionSettings::default().service_checks(vec!["service:web-1".into()]);
     assert!(
         client
             .sessions()

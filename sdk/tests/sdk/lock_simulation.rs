@@ -75,11 +75,7 @@ async fn contend(
     observer: Arc<Mutex<Observer>>,
     mut random: fastrand::Rng,
 ) {
-    let settings = SessionSettings {
-        ttl: TTL,
-        lock_delay: delay,
-        ..SessionSettings::default()
-    };
+    let settings = SessionSettings::default().ttl(TTL).lock_delay(delay);
     let lock = client
         .lock(KEY)
         .value(contender.to_string())

@@ -303,10 +303,7 @@ async fn a_session_is_renewed_until_it_is_ended() {
     let client = client(&registry);
     let session = client
         .sessions()
-        .start(&SessionSettings {
-            name: "me".into(),
-            ..SessionSettings::default()
-        })
+        .start(&SessionSettings::default().name("me"))
         .await
         .unwrap();
     tokio::time::sleep(Duration::from_secs(600)).await;

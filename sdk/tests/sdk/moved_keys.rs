@@ -204,10 +204,9 @@ fn a_retry_goes_where_the_key_would_be_without_the_instance() {
     }
 }
 
-/// The digests are from the code of release 0.6.0, commit a75944dd. Callers of that release run
-/// beside newer ones.
+/// Callers of different builds run side by side, and must agree on the owner of every key.
 #[test]
-fn with_default_weights_every_key_is_where_earlier_releases_put_it() {
+fn with_default_weights_every_key_keeps_its_recorded_owner() {
     let bounded = Policy::DX_HASH.bounded(125);
     for (policy, len, slots, digest) in [
         (Policy::DX_HASH, 10, Slots::Every(1), 0x7f95_5567_7604_0e53),

@@ -287,10 +287,8 @@ async fn a_retry_is_not_retried_by_the_next_service() {
         .headers_mut()
         .insert("callboard-attempt", "2".parse().unwrap());
     assert_eq!(read(calls.send(second).await.unwrap()).await.0, 503);
-    let nested = PropagatedContext {
-        deadline: None,
-        retry: true,
-    };
+    let mut nested = PropagatedContext::default();
+    nested.retry = true;
     assert_eq!(
         read(Box::pin(nested.scope(calls.send(get()))).await.unwrap())
             .await
@@ -579,11 +577,7 @@ async fn a_hedge_needs_budget_and_an_idempotent_request() {
 #[tokio::test(start_paused = true)]
 async fn calls_above_the_concurrency_limit_are_refused() {
     let world = World::new(|_, _| Action::Hang);
-    let limit = LimitSettings {
-        initial: 2,
-        min: 1,
-        ..LimitSettings::default()
-    };
+    let limit = LimitSettings::default().initial(2).min(1);
     let calls = world.calls(
         &["slow"],
         HttpSettings {
@@ -623,14 +617,8 @@ async fn calls_above_the_concurrency_limit_are_refused() {
 #[tokio::test(start_paused = true)]
 async fn an_endpoint_at_its_limit_is_skipped_without_ejection() {
     for breaker in [
-        BreakerSettings {
-            requests_max: 1,
-            ..BreakerSettings::default()
-        },
-        BreakerSettings {
-            connections_max: 1,
-            ..BreakerSettings::default()
-        },
+        BreakerSettings::default().requests_max(1),
+        BreakerSettings::default().connections_max(1),
     ] {
         let world = World::new(|_, _| Action::Hang);
         let calls = world.calls(

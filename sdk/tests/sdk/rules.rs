@@ -197,10 +197,7 @@ impl World {
     }
 
     fn caller_with(&self, client: &Client, service: &str, policy: Policy) -> Web {
-        let pool = PoolSettings {
-            dialer: Dialer::Memory(self.memory.clone()),
-            ..PoolSettings::default()
-        };
+        let pool = PoolSettings::default().dialer(Dialer::Memory(self.memory.clone()));
         let http = HttpSettings {
             pool,
             ..HttpSettings::default()

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use callboard::testing::{Fault, Registry, Traffic};
+use callboard::testing::{Fault, Registry};
 use callboard_proto::api::query::ReadOptions;
 use tokio::time::Instant;
 
@@ -178,12 +178,10 @@ async fn the_protocol_of_an_http1_server_is_detected_once() {
         registry.add("web", &format!("web-{n}"), 1);
         watch.ready(n, LONG).await.unwrap();
     }
+    let traffic = registry.traffic();
     assert_eq!(
-        registry.traffic(),
-        Traffic {
-            over_http2: 0,
-            connections: 2
-        },
+        (traffic.over_http2, traffic.connections),
+        (0, 2),
         "one to detect the protocol, and one for requests"
     );
     client.shutdown().await;
@@ -248,12 +246,6 @@ async fn traffic_summaries_go_only_where_they_are_wanted() {
             true,
             ("OPTIONS /v1/openapi.json", Fault::Status(404, "")),
             0..=0,
-        ),
-        (
-            "an older node",
-            true,
-            (STORED.0, Fault::Status(404, "")),
-            1..=1,
         ),
         (
             "no permission",

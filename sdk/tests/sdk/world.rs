@@ -146,10 +146,7 @@ impl World {
 
     pub fn settings(&self) -> HttpSettings {
         HttpSettings {
-            pool: PoolSettings {
-                dialer: self.dialer(),
-                ..PoolSettings::default()
-            },
+            pool: PoolSettings::default().dialer(self.dialer()),
             ..HttpSettings::default()
         }
     }

@@ -62,15 +62,14 @@ pub(super) fn client_builder(config: &Config) -> ClientBuilder {
 
 fn ejection(config: &EjectionConfig) -> Ejection {
     let outlier_pause = config.pause.saturating_mul(OUTLIER_PAUSE_FACTOR);
-    Ejection {
-        failures_max: config.failures_max,
-        pause_base: config.pause,
-        pause_max: config.pause_max,
-        share_max: config.share_max,
-        outliers: config.outliers.then(|| Outliers {
-            pause_base: outlier_pause.min(config.pause_max),
-            pause_max: config.pause_max,
-            ..Outliers::default()
-        }),
-    }
+    let outliers = Outliers::default()
+        .pause_base(outlier_pause.min(config.pause_max))
+        .pause_max(config.pause_max);
+
+    Ejection::default()
+        .failures_max(config.failures_max)
+        .pause_base(config.pause)
+        .pause_max(config.pause_max)
+        .share_max(config.share_max)
+        .outliers(config.outliers.then_some(outliers))
 }

@@ -278,12 +278,10 @@ impl Directory {
     ) -> Result<Upstream, SdkError> {
         // There is no other instance to call, so an ejection must end at once.
         let pause = Duration::from_millis(1);
-        let ejection = Ejection {
-            pause_base: pause,
-            pause_max: pause,
-            outliers: None,
-            ..Ejection::default()
-        };
+        let ejection = Ejection::default()
+            .pause_base(pause)
+            .pause_max(pause)
+            .outliers(None);
 
         // The balancer gets its own snapshot, to which those ejection settings apply.
         let _runtime_guard = self.runtime.enter();
@@ -458,8 +456,6 @@ impl Directory {
         )?);
 
         if let Some(client) = &client {
-            // Include this upstream in the traffic summaries that are sent to the control nodes.
-            client.summarize(watched_name, Arc::downgrade(&upstream) as _);
             // The client would keep the watch for its own lifetime. Make it drop its handle, so
             // that the watch ends when the upstream is dropped.
             client.forget(watched_name);

@@ -16,18 +16,17 @@ use callboard::call::{
     ResponseBody, RetryBudget, RetryPolicy, RulesState,
 };
 use callboard::http::{Dialer, PoolSettings, Protocol as PoolProtocol, Tls};
-use callboard::internal::call::{CallTotals, Declared, DeclaredProtocol, ServedLog};
+use callboard::internal::call::{Declared, DeclaredProtocol, ServedLog};
 use callboard::internal::watch::Declarations;
 use callboard::internal::{HttpServiceExt as _, SnapshotExt as _};
 use callboard::watch::{Member, Watch};
-use callboard_proto::api::traffic::Durations;
 use http::Request;
 use parking_lot::RwLock;
 
 use super::targets::Targets;
 use crate::clients::request_body::RequestBody;
 use crate::config::{CallConfig, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
-use crate::telemetry::metrics::{self, Counters, UpstreamView};
+use crate::telemetry::metrics::{Counters, UpstreamView};
 use crate::telemetry::record::INBOUND_PREFIX;
 
 /// The body of an instance's response.
@@ -85,13 +84,11 @@ impl Settings {
         };
 
         HttpSettings {
-            pool: PoolSettings {
-                protocol,
-                dialer: self.tls.clone().map_or(Dialer::Tcp, Dialer::Tls),
-                connect_timeout: timeouts.connect,
-                idle_timeout,
-                ..PoolSettings::default()
-            },
+            pool: PoolSettings::default()
+                .protocol(protocol)
+                .dialer(self.tls.clone().map_or(Dialer::Tcp, Dialer::Tls))
+                .connect_timeout(timeouts.connect)
+                .idle_timeout(idle_timeout),
             response_timeout: Some(timeouts.response_header),
             retry: RetryPolicy {
                 attempts_max: calls.attempts.into(),
@@ -102,11 +99,10 @@ impl Settings {
             },
             hedge: calls.hedge.then(HedgeSettings::default),
             limit: calls.adaptive_limit.then(LimitSettings::default),
-            breaker: BreakerSettings {
-                requests_max: calls.requests_max,
-                connections_max: calls.connections_max,
-                pending_max: calls.pending_max,
-            },
+            breaker: BreakerSettings::default()
+                .requests_max(calls.requests_max)
+                .connections_max(calls.connections_max)
+                .pending_max(calls.pending_max),
             ..HttpSettings::default()
         }
     }
@@ -395,17 +391,6 @@ impl Upstream {
             Policy::Hash(..) => PickRequest::hash(source_hash(client)),
             _ => PickRequest::any(),
         }
-    }
-}
-
-impl CallTotals for Upstream {
-    fn without_endpoint(&self) -> u64 {
-        // The SDK counts these itself.
-        0
-    }
-
-    fn durations(&self) -> Durations {
-        metrics::durations(&self.counters)
     }
 }
 

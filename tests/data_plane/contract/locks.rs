@@ -11,11 +11,9 @@ use crate::contract::{in_time, unique};
 
 /// Settings of a session without a lock delay.
 fn hasty() -> SessionSettings {
-    SessionSettings {
-        ttl: Duration::from_secs(10),
-        lock_delay: Duration::ZERO,
-        ..SessionSettings::default()
-    }
+    SessionSettings::default()
+        .ttl(Duration::from_secs(10))
+        .lock_delay(Duration::ZERO)
 }
 
 pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
@@ -128,10 +126,7 @@ pub(crate) async fn a_lock_delay_is_respected(server: &mut dyn Server) {
     let client = server.client();
     let key = unique("lock");
     let delay = Duration::from_secs(2);
-    let lock = client.lock(&key).session(SessionSettings {
-        lock_delay: delay,
-        ..hasty()
-    });
+    let lock = client.lock(&key).session(hasty().lock_delay(delay));
     let held = lock.acquire().await.expect("acquiring succeeds");
     let before = Instant::now();
     client

@@ -283,11 +283,7 @@ async fn sdk(
     }
     let dialer = settings.pool.dialer.clone();
     let timeout = settings.pool.connect_timeout;
-    let connect = ConnectSettings {
-        dialer,
-        timeout,
-        ..ConnectSettings::default()
-    };
+    let connect = ConnectSettings::default().dialer(dialer).timeout(timeout);
     let balancer = client.balancer(&service, balancing.clone())?;
     let budget = Arc::default();
     let directory = Directory::from(&client).settings(balancing.clone());
@@ -319,10 +315,7 @@ async fn sdk(
                 balancer
             };
             // The application's own connection, which has no timeout to speak of.
-            let connect = ConnectSettings {
-                timeout: LIMIT * 2,
-                ..connect
-            };
+            let connect = connect.timeout(LIMIT * 2);
             let maker = service_fn(move |endpoint: Arc<Endpoint>| {
                 let only = Catalog::fixed([("only", [Endpoint::clone(&endpoint)])])
                     .balancer("only", Policy::Random);

@@ -37,8 +37,8 @@ impl Instance {
         );
         let process = Process::start(
             command
-                .env("CALLBOARD_SIDECAR_NODE", "host")
-                .env("CALLBOARD_SIDECAR_NODE_ADDRESS", "127.0.0.1"),
+                .env("CALLBOARD_APP_NODE", "host")
+                .env("CALLBOARD_APP_NODE_ADDRESS", "127.0.0.1"),
         );
         let port = process
             .line(LONG)

@@ -82,11 +82,9 @@ async fn a_living_holder_keeps_its_lock_when_a_proxy_closes_or_the_server_restar
         .server(proxy.address.to_string())
         .build()
         .expect("the settings are valid");
-    let settings = SessionSettings {
-        ttl: Duration::from_secs(3600),
-        lock_delay: Duration::ZERO,
-        ..Default::default()
-    };
+    let settings = SessionSettings::default()
+        .ttl(Duration::from_secs(3600))
+        .lock_delay(Duration::ZERO);
     let held = client
         .lock("jobs")
         .session(settings)

@@ -136,13 +136,11 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     // The job and its results belong to this session, and are deleted when it ends.
-    let settings = SessionSettings {
-        name: "Remote Exec".to_owned(),
-        ttl: TTL,
-        lock_delay: Duration::ZERO,
-        behavior: SessionBehavior::Delete,
-        ..SessionSettings::default()
-    };
+    let settings = SessionSettings::default()
+        .name("Remote Exec")
+        .ttl(TTL)
+        .lock_delay(Duration::ZERO)
+        .behavior(SessionBehavior::Delete);
     let session = api.client.sessions().start(&settings).await?;
     let call = JobCall {
         prefix: exec.prefix.clone(),

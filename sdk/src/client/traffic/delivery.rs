@@ -10,11 +10,11 @@ use callboard_proto::api::traffic::{ComparedService, INTERVAL_MS, TrafficReceipt
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
-use super::limits::{keep_totals, remove_details, remove_symptoms, remove_usual};
+use super::limits::keep_totals;
 use crate::error::{Error, chain};
 use crate::registry::{Api, decode, encode};
 
-/// The pause after a server did not know the route, in milliseconds.
+/// The longest pause that a leader can ask for, in milliseconds.
 const PAUSE_MAX_MS: u32 = 300_000;
 
 /// What the registry has said about the summaries of one client.
@@ -23,10 +23,6 @@ pub(super) struct Delivery {
     pub(super) pause_ms: u32,
     /// The status with which the last summary was refused.
     refusal: Option<StatusCode>,
-    /// False while the leader is of a release without routes, samples and served calls.
-    takes_details: bool,
-    takes_symptoms: bool,
-    takes_usual: bool,
     /// The services whose versions a release compares, by their names in lower case.
     compared: HashMap<String, ComparedService>,
     marks_requests: Arc<AtomicBool>,
@@ -37,9 +33,6 @@ impl Delivery {
         Self {
             pause_ms: INTERVAL_MS,
             refusal: None,
-            takes_details: true,
-            takes_symptoms: true,
-            takes_usual: true,
             compared: HashMap::new(),
             marks_requests,
         }
@@ -62,15 +55,8 @@ impl Delivery {
             return;
         }
 
-        summary.follows_releases &= self.takes_details;
         if self.is_forbidden() {
             keep_totals(&mut summary);
-        } else if !self.takes_details {
-            remove_details(&mut summary);
-        } else if !self.takes_symptoms {
-            remove_symptoms(&mut summary);
-        } else if !self.takes_usual {
-            remove_usual(&mut summary);
         }
 
         match send(api, &summary).await {
@@ -84,9 +70,6 @@ impl Delivery {
 
         // Without a leader, a node responds without looking at the summary or the token.
         if receipt.stored {
-            self.takes_details = receipt.detailed;
-            self.takes_symptoms = receipt.diagnoses;
-            self.takes_usual = receipt.counts_good_calls;
             self.note_compared(receipt, summary);
             if self.refusal.take().is_some() {
                 info!(
@@ -134,13 +117,14 @@ impl Delivery {
             _ => debug!(error = chain(error), "traffic summary not delivered"),
         }
 
-        match status {
-            Some(StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST) => self.refusal = status,
-            Some(StatusCode::NOT_FOUND) => self.pause_ms = PAUSE_MAX_MS,
-            // The failure may pass, and the servers cannot report either.
-            _ => return,
+        // Any other failure may pass, and the servers cannot report either.
+        if matches!(
+            status,
+            Some(StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST)
+        ) {
+            self.refusal = status;
+            self.marks_requests.store(false, Relaxed);
         }
-        self.marks_requests.store(false, Relaxed);
     }
 }
 

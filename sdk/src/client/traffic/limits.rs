@@ -78,72 +78,22 @@ fn limit_edge(edge: &mut EdgeState) {
     }
 }
 
-/// Removes what a leader that does not count good calls would log as unknown.
-pub(super) fn remove_usual(summary: &mut TrafficSummary) {
-    for calls in all_calls(summary) {
-        for row in &mut calls.routes {
-            row.bad_latencies.clear();
-            row.redirected = 0;
-            row.cancelled = 0;
-            row.usual = None;
-        }
-        for times in calls.endpoints.iter_mut().flat_map(|at| &mut at.routes) {
-            times.latencies.clear();
-        }
-    }
-}
-
-/// The same for a leader that does not diagnose.
-pub(super) fn remove_symptoms(summary: &mut TrafficSummary) {
-    remove_usual(summary);
-    summary.life = None;
-    if let Some(edge) = &mut summary.edge {
-        edge.refused = None;
-        edge.routes.clear();
-        edge.routes_omitted = None;
-    }
-
-    for calls in all_calls(summary) {
-        calls.ended = None;
-        if let Some(connections) = &mut calls.connections {
-            connections.responses = 0;
-            connections.waited_us = 0;
-            connections.waiting = 0;
-        }
-        for row in &mut calls.routes {
-            row.latencies.clear();
-            row.typical_us = None;
-            row.forbidden = 0;
-            row.not_found = 0;
-            row.invalid = 0;
-        }
-    }
-}
-
-/// The same for a leader of a still earlier release.
-pub(super) fn remove_details(summary: &mut TrafficSummary) {
-    remove_symptoms(summary);
-    summary.edge = None;
-    summary.served.clear();
-    for calls in &mut summary.services {
-        calls.routes.clear();
-        calls.samples.clear();
-        calls.connections = None;
-        calls.marked = false;
-        calls.waiting = false;
-        for endpoint in &mut calls.endpoints {
-            endpoint.bad_calls.clear();
-        }
-    }
-}
-
 /// Keeps only the totals of a few services, by which the registry can name a refused caller.
 pub(super) fn keep_totals(summary: &mut TrafficSummary) {
-    remove_details(summary);
+    summary.life = None;
+    summary.edge = None;
+    summary.served.clear();
     summary.services.truncate(REFUSED_SERVICES_MAX);
+
     for calls in &mut summary.services {
         calls.endpoints.clear();
         calls.failures.clear();
+        calls.routes.clear();
+        calls.samples.clear();
+        calls.connections = None;
+        calls.ended = None;
+        calls.marked = false;
+        calls.waiting = false;
     }
 }
 

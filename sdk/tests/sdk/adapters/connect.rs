@@ -99,10 +99,7 @@ async fn an_error_lists_all_attempts_and_retries_need_budget() {
 #[tokio::test(start_paused = true)]
 async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
     let (dialer, _listener) = callboard::http::memory();
-    let settings = ConnectSettings {
-        dialer: callboard::http::Dialer::Memory(dialer),
-        ..ConnectSettings::default()
-    };
+    let settings = ConnectSettings::default().dialer(callboard::http::Dialer::Memory(dialer));
     let catalog = catalog(&[([127, 0, 0, 1], 1).into()]);
     let connector = Connector::with(
         catalog.balancer("users", Policy::RoundRobin),

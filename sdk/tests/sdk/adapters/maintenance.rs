@@ -29,10 +29,7 @@ async fn a_stream_ends_after_the_grace_of_a_maintenance_but_not_for_a_failing_ch
     registry.add("db", "db-1", 1);
     let client = registry.client().unwrap();
     let (dialer, _listener) = memory();
-    let settings = ConnectSettings {
-        dialer: Dialer::Memory(dialer),
-        ..ConnectSettings::default()
-    };
+    let settings = ConnectSettings::default().dialer(Dialer::Memory(dialer));
     let balancer = client.balancer("db", Policy::default()).unwrap();
     let connector = Connector::with(balancer, settings, Arc::default());
     let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
@@ -68,10 +65,7 @@ async fn a_stream_to_a_proxy_ends_with_the_maintenance_of_its_instance() {
     });
     let client = registry.client().unwrap();
     let (dialer, _listener) = memory();
-    let settings = ConnectSettings {
-        dialer: Dialer::Memory(dialer),
-        ..ConnectSettings::default()
-    };
+    let settings = ConnectSettings::default().dialer(Dialer::Memory(dialer));
     let balancer = client.mesh_balancer("db", Policy::default()).unwrap();
     let connector = Connector::with(balancer, settings, Arc::default());
     let mut stream = connector.connect(&PickRequest::any()).await.unwrap();

@@ -225,11 +225,9 @@ impl Fleet {
         } else {
             Protocol::Http1
         };
-        let pool = PoolSettings {
-            dialer: Dialer::Memory(pipes),
-            protocol,
-            ..PoolSettings::default()
-        };
+        let pool = PoolSettings::default()
+            .dialer(Dialer::Memory(pipes))
+            .protocol(protocol);
         HttpSettings {
             pool,
             ..HttpSettings::default()

@@ -129,10 +129,7 @@ fn an_instance_that_closes_every_connection_after_a_stall_is_avoided_at_once() {
         run(|| async move {
             let caller = Caller::start(Front::Tower, &vec![1; instances], false).await;
             let present = Arc::new(Mutex::new(Phase::AllServe));
-            let settings = ConnectSettings {
-                dialer: serve_tcp(Arc::clone(&present)),
-                ..ConnectSettings::default()
-            };
+            let settings = ConnectSettings::default().dialer(serve_tcp(Arc::clone(&present)));
             let connector = Connector::with(caller.balancer.clone(), settings, Arc::default());
 
             let bad = bad_connections(|phase| {
