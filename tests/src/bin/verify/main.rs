@@ -10,6 +10,7 @@
 
 mod book;
 mod docker;
+mod documented;
 mod features;
 mod fuzz;
 mod install;

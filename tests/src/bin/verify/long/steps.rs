@@ -2,7 +2,7 @@
 
 use super::runs::{self, simulate, soak};
 use crate::step::Step;
-use crate::{docker, features, fuzz, steps, systems};
+use crate::{docker, documented, features, fuzz, steps, systems};
 
 /// Steps that need the same, so that the first one builds it for the others.
 pub(super) struct Group {
@@ -56,6 +56,21 @@ const COMPILER: Group = Group {
                 "sdk/src",
                 "proto/Cargo.toml",
                 "Cargo.lock",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
+                "documented",
+                "the Rust blocks and examples of the last release compile unchanged",
+                documented::check,
+            ),
+            minutes: 6,
+            concerns: &[
+                "proto/src",
+                "sdk/src",
+                "sdk/Cargo.toml",
+                "tests/src/binaries.rs",
             ],
             length_variable: None,
         },
