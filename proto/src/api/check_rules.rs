@@ -682,7 +682,7 @@ mod tests {
             r#"{"AliasService": "a"}"#,
         ];
         for (position, text) in (0..).zip(requests) {
-            let request: CheckRequest = serde_json::from_str(text).unwrap();
+            let request: CheckRequest = from_slice(text.as_bytes(), Unknown::Refuse).unwrap();
             let stored = postcard::to_stdvec(&request.definition().unwrap().probe).unwrap();
             assert_eq!(stored[0], position, "{text}");
         }

@@ -298,6 +298,18 @@ fn errors_name_the_invalid_field_or_value() {
     );
     check(
         "/v1/acl/token",
+        r#"{"ExpirationTime": "2999-01-01t00:00:00.1234567891+02:00"}"#,
+        500,
+        "more than 24h0m0s",
+    );
+    check(
+        "/v1/acl/token",
+        r#"{"ExpirationTime": "2999-01-01"}"#,
+        400,
+        "is not an RFC 3339 time",
+    );
+    check(
+        "/v1/acl/token",
         r#"{"Policies": [{"Name": "none"}]}"#,
         500,
         "No such ACL policy with name \"none\"",
