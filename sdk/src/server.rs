@@ -7,9 +7,12 @@ pub mod check {
     pub use crate::check::Context;
 }
 
-/// Measures the load of a server, and reports it to callers in a header of each response.
+/// Measures the load of a server, and reports it to callers: in a header of each response, and to
+/// their probes over UDP.
 pub mod load {
-    pub use crate::load::{LoadReporter, ReportLoad, ReportLoadLayer, ReportedBody, Serving};
+    pub use crate::load::{
+        LoadReporter, ReportLoad, ReportLoadLayer, ReportedBody, Responder, Serving,
+    };
 }
 
 /// Limits the rate of the requests that an instance serves.

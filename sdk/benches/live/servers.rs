@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::internal::load::Responder;
-use callboard::server::load::{LoadReporter, ReportLoadLayer};
+use callboard::server::load::{LoadReporter, ReportLoadLayer, Responder};
 use callboard_tests::process::Process;
 use http::{Request, Response};
 use http_body_util::Full;

@@ -33,7 +33,7 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// Describes a server. Nothing runs before it is registered and started. Besides the router it
 /// responds to the load probes of callers, on a free UDP port of the same address, and reports its
-/// load with each response: see [`crate::load`]. It enforces the [rate limits](crate::rate_limit)
+/// load with each response: see [`crate::server::load`]. It enforces the [rate limits](crate::server::rate_limit)
 /// of its service, and reports the calls that their callers do not report, for `callboard top`.
 ///
 /// Handlers can extract `ConnectInfo<SocketAddr>` and the extension [`Draining`]. Their calls inherit

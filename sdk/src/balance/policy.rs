@@ -102,7 +102,7 @@ pub enum Policy {
     },
     /// A hash policy in which no endpoint has more calls in flight than its share times a factor;
     /// further calls go to other endpoints, in the same order for the same key. Counts all
-    /// clients together where servers have [`crate::load::ReportLoadLayer`], which reports
+    /// clients together where servers have [`crate::server::load::ReportLoadLayer`], which reports
     /// their load and refuses what exceeds the bound. Built by [`Policy::bounded`].
     Bounded {
         /// The hash policy that assigns a key while its endpoint is below the bound.

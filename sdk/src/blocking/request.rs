@@ -1,4 +1,4 @@
-//! HTTP calls for the blocking client: the types of [`crate::request`] with methods that block.
+//! HTTP calls for the blocking client: the types of [`crate::http`] with methods that block.
 
 use std::fmt::Display;
 use std::io;
@@ -169,7 +169,7 @@ impl RequestBuilder {
     /// Sends the request, and waits for the response headers.
     ///
     /// # Errors
-    /// As [`crate::request::RequestBuilder::send`].
+    /// As [`crate::http::RequestBuilder::send`].
     pub fn send(self) -> Result<Response, Error> {
         Ok(Response {
             inner: self.runtime.block_on(self.inner.send())?,
@@ -198,7 +198,7 @@ impl Response {
         self.inner.headers()
     }
 
-    /// As [`crate::request::Response::content_length`].
+    /// As [`crate::http::Response::content_length`].
     #[must_use]
     pub fn content_length(&self) -> Option<u64> {
         self.inner.content_length()
@@ -224,7 +224,7 @@ impl Response {
     /// Reads the whole body.
     ///
     /// # Errors
-    /// As [`crate::request::Response::bytes`].
+    /// As [`crate::http::Response::bytes`].
     pub fn bytes(self) -> Result<Bytes, Error> {
         self.runtime.block_on(self.inner.bytes())
     }
@@ -232,7 +232,7 @@ impl Response {
     /// Reads the whole body as text.
     ///
     /// # Errors
-    /// As [`crate::request::Response::text`].
+    /// As [`crate::http::Response::text`].
     pub fn text(self) -> Result<String, Error> {
         self.runtime.block_on(self.inner.text())
     }
@@ -240,7 +240,7 @@ impl Response {
     /// Reads the whole body as JSON, whatever the status.
     ///
     /// # Errors
-    /// As [`crate::request::Response::json`].
+    /// As [`crate::http::Response::json`].
     pub fn json<T: DeserializeOwned>(self) -> Result<T, Error> {
         self.runtime.block_on(self.inner.json())
     }
@@ -248,7 +248,7 @@ impl Response {
     /// Reads the next part of the body; none at its end.
     ///
     /// # Errors
-    /// As [`crate::request::Response::chunk`].
+    /// As [`crate::http::Response::chunk`].
     pub fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         self.runtime.block_on(self.inner.chunk())
     }

@@ -62,6 +62,7 @@ mod transport;
 mod upstream;
 
 pub(crate) use crate::net::is_grpc;
+pub(crate) use crate::watch::declarations::Declarations;
 pub(crate) use caller_identity::CallerIdentity;
 pub use classify::ResponseClassifier;
 pub(crate) use classify::{awaits_grpc_status, counted_status};
@@ -83,8 +84,7 @@ pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
-pub(crate) use served::ITSELF;
-pub(crate) use served::{ServedCall, ServedLog};
+pub(crate) use served::{ITSELF, ServedCall, ServedLog};
 pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
 pub use stats::{CallCounts, CallStats, ServiceCallStats};
@@ -131,4 +131,3 @@ pub mod route {
 
     pub use crate::route::{CallView, RuleError, SourceAddress};
 }
-pub(crate) use crate::watch::declarations::Declarations;

@@ -1,4 +1,4 @@
-//! The rate limits of an instance: see [`crate::rate_limit`].
+//! The rate limits of an instance: see [`crate::server::rate_limit`].
 
 use super::handle::Client;
 use crate::error::Error;
@@ -8,7 +8,7 @@ use crate::watch::last_good_file::Store;
 
 impl Client {
     /// Follows the rate limits that the registry sets for each instance of a service. The paths of
-    /// the service's HTTP checks are exempt. [`crate::rate_limit`] has an example.
+    /// the service's HTTP checks are exempt. [`crate::server::rate_limit`] has an example.
     ///
     /// # Errors
     /// As [`super::KvApi::watch`].

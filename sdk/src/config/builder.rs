@@ -171,7 +171,7 @@ impl ClientBuilder {
     }
 
     /// Obtains the token by a login with an auth method. In a pod, the file is
-    /// [`SERVICE_ACCOUNT_TOKEN`].
+    /// `/var/run/secrets/kubernetes.io/serviceaccount/token`.
     ///
     /// The client logs in again when the file changes or the token ends.
     /// [`crate::Client::shutdown`] logs out.
@@ -237,7 +237,7 @@ impl ClientBuilder {
     }
 
     /// Sets whether HTTP calls follow the registry's config entries, on by default: see
-    /// [`crate::route`].
+    /// [`crate::call::route`].
     pub fn follow_rules(mut self, on: bool) -> Self {
         self.follow_rules = on;
         self

@@ -70,8 +70,7 @@ pub mod config {
 pub mod load {
     pub use crate::load::{
         BOUND_HEADER, LOAD_HEADER, PACKET_LEN, PROBE_META, Packet, ProbeBudget, Prober,
-        ProberSettings, Responder, Schedule, admits, is_refusal, mark_broken, read, read_bound,
-        report, write,
+        ProberSettings, Schedule, admits, is_refusal, mark_broken, read, read_bound, report, write,
     };
 }
 

@@ -1,4 +1,4 @@
-//! The names and descriptions of the metrics that a [`super::Reporter`] records.
+//! The names and descriptions of the metrics that the SDK records.
 
 use crate::call::{CALL_DURATION, RETRIES, TRIES_FAILED};
 use crate::recorder;
@@ -44,7 +44,7 @@ pub const SERVER_REQUESTS: &str = "callboard_server_requests_total";
 pub const SERVER_DURATION: &str = "callboard_server_request_duration_seconds";
 
 /// Registers the help texts and units of the SDK's metrics with the installed `metrics` recorder,
-/// for exporters such as Prometheus. [`super::Reporter::new`] calls this.
+/// for exporters such as Prometheus. [`crate::Client::report_metrics`] calls this.
 ///
 /// A call is one request of the application. It can have several attempts (the first, retries and
 /// hedges), and each attempt goes to one endpoint.

@@ -11,7 +11,7 @@ use tower_service::Service;
 use super::limiter::RateLimiter;
 use crate::call::is_grpc;
 
-/// Wraps services in [`RateLimit`]. Put it outside of [`crate::load::ReportLoadLayer`], to which
+/// Wraps services in [`RateLimit`]. Put it outside of [`crate::server::load::ReportLoadLayer`], to which
 /// refusals would look like fast responses.
 #[derive(Clone, Debug)]
 pub struct RateLimitLayer {

@@ -182,7 +182,7 @@ impl Service {
         self
     }
 
-    /// Advertises the port of a [`crate::load::Responder`], which reports the load of the instance
+    /// Advertises the port of a [`crate::server::load::Responder`], which reports the load of the instance
     /// to callers.
     pub fn probed_on(self, port: u16) -> Self {
         self.meta(crate::load::PROBE_META, port.to_string())

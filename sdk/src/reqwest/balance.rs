@@ -36,7 +36,7 @@ use crate::retry::RetryBudget;
 /// [`crate::Client`], requests follow the registry's rules like those of [`crate::Client::http`].
 ///
 /// For hash policies the request's extensions contain a [`crate::call::HashKey`]. Failures are a
-/// [`crate::tower::CallError`] within [`Error::Middleware`]. Timeouts that are set in reqwest,
+/// [`crate::call::CallError`] within [`Error::Middleware`]. Timeouts that are set in reqwest,
 /// failures after a redirect and errors of other middlewares stay as they are.
 ///
 /// The client keeps its settings, with these limits, which [`crate::Client::service`] does not

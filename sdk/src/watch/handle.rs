@@ -90,7 +90,7 @@ impl Watch {
     }
 
     /// Waits for a snapshot that this handle has not returned yet, and returns the latest.
-    /// Snapshots in between are skipped; [`crate::catalog::Change::between`] compares two.
+    /// Snapshots in between are skipped; [`crate::watch::Change::between`] compares two.
     ///
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.

@@ -35,7 +35,7 @@ pub enum Origin {
     Dns,
     /// [`crate::ClientBuilder::static_endpoints`]; neither a server nor DNS has responded.
     Static,
-    /// The program itself, through [`crate::catalog::Catalog::fixed`].
+    /// The program itself, through [`crate::watch::Catalog::fixed`].
     Fixed,
 }
 

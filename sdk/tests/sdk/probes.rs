@@ -11,10 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard::balance::{Balancer, Clock, Endpoint, PickRequest, Policy};
 use callboard::internal::SnapshotExt as _;
-use callboard::internal::load::{
-    LOAD_HEADER, Packet, ProbeBudget, Prober, ProberSettings, Responder,
-};
-use callboard::server::load::{LoadReporter, ReportLoadLayer, Serving};
+use callboard::internal::load::{LOAD_HEADER, Packet, ProbeBudget, Prober, ProberSettings};
+use callboard::server::load::{LoadReporter, ReportLoadLayer, Responder, Serving};
 use callboard::tower::HttpService;
 use callboard::watch::Snapshot;
 use http::{Request, Response};

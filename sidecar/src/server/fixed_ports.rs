@@ -8,10 +8,9 @@ use std::sync::Arc;
 use callboard::balance::Balancer;
 use callboard::internal::ClientExt as _;
 use callboard::internal::call::ServedLog;
-use callboard::internal::load::Responder;
 use callboard::internal::mesh::Plaintext;
 use callboard::mesh::Mesh;
-use callboard::server::load::LoadReporter;
+use callboard::server::load::{LoadReporter, Responder};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 

@@ -51,7 +51,7 @@ pub(super) enum FoundIn {
 
 /// The rows that a server found; see [`LookupResult`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
+#[allow(missing_docs, reason = "its variants are those of `LookupResult`")]
 pub enum FoundRows {
     Nothing,
     Node(FoundNode),

@@ -27,7 +27,6 @@ mod wire;
 
 pub use counters::DnsCounters;
 pub use lookup::Finder;
-#[doc(hidden)]
 pub use message::{FoundRows, Question};
 pub use options::{DnsOptions, RecursorStrategy};
 pub use serve::serve;
