@@ -109,6 +109,7 @@ impl Directory {
     }
 
     /// Refuses hash policies for an adapter that opens shared connections, which have no key.
+    #[cfg(feature = "hyper")]
     pub(crate) fn refuse_hashing(&self, adapter: &str) -> Result<(), Error> {
         let hash_policy = self
             .by_service

@@ -65,7 +65,6 @@ pub(crate) use crate::net::is_grpc;
 pub(crate) use crate::watch::declarations::Declarations;
 pub(crate) use caller_identity::CallerIdentity;
 pub use classify::ResponseClassifier;
-pub(crate) use classify::{awaits_grpc_status, counted_status};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 pub(crate) use destination::CallSource;
 pub(crate) use health_paths::HealthPaths;
@@ -79,12 +78,13 @@ pub(crate) use plan::HashKey;
 pub(crate) use plan::with_time_to_resolve;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
+#[cfg(feature = "hyper")]
 pub(crate) use removal::REMOVED_GRACE;
 pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
-pub(crate) use served::{ITSELF, ServedCall, ServedLog};
+pub(crate) use served::{ITSELF, ServedLog};
 pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
 pub use stats::{CallCounts, CallStats, ServiceCallStats};
@@ -99,7 +99,11 @@ pub(crate) use self::{
     response_end::record_response,
 };
 #[cfg(feature = "axum")]
-pub(crate) use self::{classify::grpc_end, span::CallSpan};
+pub(crate) use self::{
+    classify::{awaits_grpc_status, grpc_end},
+    served::ServedCall,
+    span::CallSpan,
+};
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use self::{
     destination::Destination,
@@ -119,10 +123,10 @@ pub use crate::error::{Attempt, CallError, Reason};
 #[doc(inline)]
 pub use crate::load::Undelivered;
 pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Backoff, RetryBudget, RetryPolicy, UNDELIVERED};
-#[cfg(all(feature = "axum", feature = "metrics"))]
-pub(crate) use classify::counted_grpc_status;
 #[cfg(feature = "testing")]
 pub(crate) use classify::head_failure;
+#[cfg(all(feature = "axum", feature = "metrics"))]
+pub(crate) use classify::{counted_grpc_status, counted_status};
 
 /// The registry's rules for calls: routers, splitters and resolvers. See [`route::guide`].
 pub mod route {

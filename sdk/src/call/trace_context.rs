@@ -149,7 +149,7 @@ tokio::task_local! {
 
 impl TraceContext {
     /// Reads the context of a request. It is empty without a valid `traceparent`.
-    #[must_use]
+    #[cfg(feature = "tower")]
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         if TraceParent::of(headers).is_none() {
             return Self::default();
@@ -167,6 +167,7 @@ impl TraceContext {
     }
 
     /// Runs a future whose calls inherit this context. Tasks that it spawns do not.
+    #[cfg(feature = "tower")]
     pub(crate) async fn scope<F: Future>(self, work: F) -> F::Output {
         INHERITED.scope(self, work).await
     }

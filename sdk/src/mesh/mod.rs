@@ -27,6 +27,7 @@ pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
 pub use identity::Mesh;
 pub use intentions::Intentions;
+#[cfg(feature = "axum")]
 pub(crate) use plaintext::Plaintext;
 pub use rbac::Refusal;
 pub use stream::MeshStream;

@@ -37,4 +37,5 @@ pub(crate) use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, RegistrationState};
 
-pub(crate) use self::quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};
+#[cfg(feature = "axum")]
+pub(crate) use quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};

@@ -193,7 +193,7 @@ impl Store {
     }
 
     /// Returns the path of the file.
-    #[must_use]
+    #[cfg(feature = "tls")]
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

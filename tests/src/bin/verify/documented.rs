@@ -89,14 +89,14 @@ fn blocks_as_functions(release: &Path) -> Result<String, String> {
     ))
 }
 
-/// Returns the Rust blocks of a page, each with the number of its opening line. An excerpt is left
-/// out, because the program from which it is taken is compiled.
+/// Returns the Rust blocks of a page, each with the number of its opening line. A block after a
+/// mark is left out, as in the tests of the pages: it is an excerpt, or no whole program.
 fn rust_blocks(page: &str) -> Vec<(usize, String)> {
     let lines: Vec<&str> = page.lines().collect();
     let mut blocks = Vec::new();
     for (position, line) in lines.iter().enumerate() {
-        let is_excerpt = position > 0 && lines[position - 1].starts_with("<!-- excerpt of:");
-        if !line.starts_with("```rust") || is_excerpt {
+        let is_marked = position > 0 && lines[position - 1].ends_with("-->");
+        if !line.starts_with("```rust") || is_marked {
             continue;
         }
 
@@ -130,7 +130,6 @@ fn add_pages(manifest: &mut Table) {
 
     // The release's own list has the control node and the sidecar, which the demo only starts.
     manifest["dev-dependencies"] = toml::toml! {
-        axum = { workspace = true, features = ["ws"] }
         callboard = { workspace = true, features = ["check", "metrics", "testing", "tls"] }
         tokio = { workspace = true, features = ["test-util"] }
     }
@@ -168,10 +167,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rust_block_counts_except_an_excerpt() {
+    fn every_rust_block_counts_except_after_a_mark() {
         let page = "```rust,no_run\na();\n```\n```sh\nb\n```\n\
                     <!-- excerpt of: c.rs -->\n```rust\nc();\n```\n\
-                    <!-- not run: needs a server -->\n```rust\nd();\n```\n";
+                    A sentence.\n```rust\nd();\n```\n";
         let expected = [(1, "a();\n".to_owned()), (12, "d();\n".to_owned())];
         assert_eq!(rust_blocks(page), expected);
     }
