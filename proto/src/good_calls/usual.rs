@@ -182,12 +182,13 @@ impl Usual {
     /// What a summary tells the leader; none before the first calls are learned.
     #[must_use]
     pub fn told(&self) -> Option<UsualCalls> {
-        let mut told = UsualCalls::default();
-        told.latencies = self.learned.times.coarse_buckets();
-        told.served = self.learned.served.round() as u64;
-        told.turned_away = self.learned.turned_away.round() as u64;
-        told.cancelled = self.learned.cancelled.round() as u64;
-        told.seconds = self.learned_s.round() as u64;
+        let told = UsualCalls {
+            latencies: self.learned.times.coarse_buckets(),
+            served: self.learned.served.round() as u64,
+            turned_away: self.learned.turned_away.round() as u64,
+            cancelled: self.learned.cancelled.round() as u64,
+            seconds: self.learned_s.round() as u64,
+        };
         (self.learned.calls() > 0.0).then_some(told)
     }
 
@@ -253,9 +254,11 @@ mod tests {
 
     /// Lets periods of 5 s pass, each with 60 responses of one time. Returns the bound after them.
     fn bound_after(usual: &mut Usual, periods: u32, ms: u32) -> f64 {
-        let mut row = RouteCalls::default();
-        row.calls = 60;
-        row.typical_us = Some(1000 * ms);
+        let row = RouteCalls {
+            calls: 60,
+            typical_us: Some(1000 * ms),
+            ..RouteCalls::default()
+        };
         for _ in 0..periods {
             usual.add(&Outcomes::of(&row));
             usual.pass(5.0);

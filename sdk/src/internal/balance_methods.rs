@@ -34,7 +34,7 @@ impl BalancerExt for Balancer {
     }
 
     fn note_load(&self, picked: &PickGuard, load: Load) {
-        self.note_load(picked, load)
+        self.note_load(picked, load);
     }
 
     fn hidden(&self) -> Option<Error> {
@@ -66,19 +66,19 @@ impl PickGuardExt for PickGuard {
     }
 
     fn answered_ago(&mut self, ago: Duration) {
-        self.answered_ago(ago)
+        self.answered_ago(ago);
     }
 
     fn record_broken(&mut self) {
-        self.record_broken()
+        self.record_broken();
     }
 
     fn record_rejection(&mut self, rejection: Rejection) {
-        self.record_rejection(rejection)
+        self.record_rejection(rejection);
     }
 
     fn record_silence(&mut self) {
-        self.record_silence()
+        self.record_silence();
     }
 }
 

@@ -45,7 +45,7 @@ impl<B: RequestBody> HttpServiceExt<B> for HttpService<B> {
     }
 
     fn close_stale_connections(&self) {
-        self.close_stale_connections()
+        self.close_stale_connections();
     }
 
     fn pool(&self) -> &Pool<EndpointKey, B> {

@@ -77,19 +77,19 @@ impl ClientExt for Client {
     }
 
     fn report_edge(&self, state: EdgeState) {
-        self.report_edge(state)
+        self.report_edge(state);
     }
 
     fn report_presence(&self) {
-        self.report_presence()
+        self.report_presence();
     }
 
     fn report_instance(&self, registered: &Registered) {
-        self.report_instance(registered)
+        self.report_instance(registered);
     }
 
     fn report_exit(&self, exit: ProcessExit) {
-        self.report_exit(exit)
+        self.report_exit(exit);
     }
 
     fn servers(&self) -> &[Address] {
