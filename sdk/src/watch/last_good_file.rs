@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use callboard_proto::Index;
 use callboard_proto::api::query::escape;
+use tempfile::NamedTempFile;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::warn;
@@ -232,24 +233,13 @@ impl Store {
     /// # Errors
     /// When the file cannot be written; the old file stays.
     pub(crate) fn save(&self, response: &LastGood) -> Result<(), StoreError> {
-        let directory = self.path.parent();
-        if let Some(directory) = directory {
-            create_private_directory(directory).map_err(io_error("creating", directory))?;
-        }
+        let directory = self.path.parent().expect("the file is in a directory");
+        create_private_directory(directory).map_err(io_error("creating", directory))?;
 
-        // Several processes may share the directory, and several clients a process.
-        let extension = format!("{}-{:x}.tmp", std::process::id(), fastrand::u64(..));
-        let temporary = self.path.with_extension(extension);
         let is_new = !self.path.exists();
-        if let Err(error) = self.replace_through(&temporary, response) {
-            // The temporary file is useless; the first error is the one to report.
-            let _ = std::fs::remove_file(&temporary);
-            return Err(error);
-        }
+        self.replace(directory, response)
+            .map_err(io_error("replacing", &self.path))?;
 
-        let Some(directory) = directory else {
-            return Ok(());
-        };
         // Sync the directory to make the rename durable.
         #[cfg(unix)]
         std::fs::File::open(directory)
@@ -263,10 +253,14 @@ impl Store {
         Ok(())
     }
 
-    /// Writes a temporary file and renames it, so that a reader never sees a partial file.
-    fn replace_through(&self, temporary: &Path, response: &LastGood) -> Result<(), StoreError> {
-        write_private(temporary, response).map_err(io_error("writing", temporary))?;
-        std::fs::rename(temporary, &self.path).map_err(io_error("replacing", &self.path))
+    /// Writes a temporary file and renames it, so that a reader never sees a partial file. Only its
+    /// owner can read it, because the catalog may be visible only with a token.
+    fn replace(&self, directory: &Path, response: &LastGood) -> io::Result<()> {
+        let mut file = NamedTempFile::with_suffix_in(".tmp", directory)?;
+        file.write_all(&response.encode())?;
+        file.as_file().sync_data()?;
+        file.persist(&self.path)?;
+        Ok(())
     }
 
     /// Starts to write responses in the background.
@@ -314,20 +308,6 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(path)
-}
-
-/// Writes and syncs a new file that only this user can read.
-fn write_private(path: &Path, response: &LastGood) -> io::Result<()> {
-    let mut options = std::fs::OpenOptions::new();
-    // An existing file would keep its owner and mode.
-    options.write(true).create_new(true);
-    // The catalog may be visible only with a token.
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-
-    let mut file = options.open(path)?;
-    file.write_all(&response.encode())?;
-    file.sync_data()
 }
 
 /// Reads a file, unless another user owns it or has access to it.
