@@ -30,7 +30,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          fetch-depth: 0 # The steps read the released commits, and those of the record.
+          fetch-depth: 0 # The steps read the last release, and those of the record.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

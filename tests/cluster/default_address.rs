@@ -11,7 +11,7 @@ use serde_json::Value;
 /// Starts a server, and returns its address as the leader.
 pub(crate) fn advertised(program: &Path, host: &Namespace, data: &Path) -> String {
     let mut agent = host.inside(program);
-    agent.args(["agent", "-server", "-bootstrap", "-data-dir"]);
+    agent.args(["agent", "-server", "-bootstrap", "-node", "n1", "-data-dir"]);
     let _server = Process::start(agent.arg(data));
 
     let mut curl = host.inside(&needs::program("curl"));
@@ -60,7 +60,7 @@ fn a_new_node_takes_its_private_address_and_an_upgraded_one_keeps_its_public_one
         assert_eq!(advertised(&program, &host, &data), "10.0.0.2", "{start}");
     }
 
-    // Earlier releases leave their data without this file.
+    // A stored data directory may lack this file.
     std::fs::remove_file(data.join("advertise-addr")).expect("the node has written it");
     for start in ["upgraded", "restarted"] {
         assert_eq!(advertised(&program, &host, &data), "203.0.113.9", "{start}");

@@ -20,7 +20,7 @@
 //! | `undisturbed` | large reads, restarts and planned stops, which clients must not notice |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `datacenters` | several linked clusters |
-//! | `upgrade` | data and clusters of released versions |
+//! | `stored`, `upgrade` | what each release has stored; clusters with the last release |
 
 mod agent_cache;
 mod audit_log;
@@ -60,6 +60,7 @@ mod readiness;
 mod renamed;
 mod repairs;
 mod size;
+mod stored;
 mod undisturbed;
 mod upgrade;
 mod xds_stream;

@@ -10,7 +10,7 @@ use callboard_tests::{binaries, needs};
 
 use crate::site::{OWN, Site};
 
-/// Builds a package whose configuration is a conffile, as before 0.7.0. The host's dpkg knows no
+/// Builds a package whose configuration is a conffile, as on some hosts. The host's dpkg knows no
 /// other package, and fails if it has a question.
 const PREPARE: &str = "rm /usr/local/bin/callboard*
     put() { dpkg --force-depends --force-unsafe-io --install \"$@\"; }

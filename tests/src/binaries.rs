@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 use crate::cargo::cargo;
 pub use crate::cargo::workspace;
 use crate::needs;
-use crate::tools::{Source, Tool};
 
 /// The environment variable with a directory that already contains the control node and the
 /// sidecar; nothing is built then.
@@ -33,32 +32,6 @@ pub fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| build(build_command()));
     existing(profile_folder().join(name))
-}
-
-/// The commits that count as released, oldest first. `control/docs/earlier-versions.md` has their
-/// versions.
-pub const RELEASES: [&str; 6] = [
-    "6f27ba6", "5d1e73a", "ed799add", "a75944dd", "1ffcaaff", "87f10091",
-];
-/// The newest of them.
-pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
-
-/// The control node and the sidecar of a released commit, which `cargo verify long upgrade` builds.
-#[must_use]
-pub const fn release(commit: &'static str) -> Tool {
-    Tool::new("callboard", Source::Commit(commit))
-}
-
-/// Requires the control node of a released commit.
-#[must_use]
-pub fn released(commit: &str) -> PathBuf {
-    release(
-        RELEASES
-            .iter()
-            .find(|known| **known == commit)
-            .expect("the commit is released"),
-    )
-    .program()
 }
 
 /// Requires the directory that `cargo debian` writes.

@@ -45,7 +45,17 @@ impl Consul {
     /// Starts an agent with further flags or environment variables.
     #[must_use]
     pub fn adjusted(adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        Self::start(free_port(), adjust)
+    }
+
+    /// As [`Self::dev_with`], with this port for the HTTP API.
+    #[must_use]
+    pub fn at(port: u16, flags: &[&str]) -> Self {
+        Self::start(port, |command| command.args(flags))
+    }
+
+    fn start(http_port: u16, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, http_port));
         let mut command = Command::new(tools::CONSUL.program());
         command.args(ARGUMENTS).args([
             "-log-level=info",

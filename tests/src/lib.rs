@@ -28,6 +28,7 @@
 //! | `problems` | looks for a problem in every place that lists them |
 //! | `needs`, `tools` | what a test requires of the machine; the software that is installed for it |
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
+//! | `stored` | the releases, and fixtures of what they have stored |
 //! | `sources` | the files of the workspace |
 //! | `manual` | the chapters of the manual, and the tests of its Rust examples |
 //! | `sdk_project` | a new Cargo project with the SDK's first example |
@@ -66,6 +67,7 @@ pub mod servers;
 pub mod silent_host;
 pub mod sources;
 pub mod stop;
+pub mod stored;
 pub mod tls;
 pub mod tools;
 pub mod usage;

@@ -253,19 +253,6 @@ pub fn leader_of(member: &Member) -> String {
     })
 }
 
-/// Converts the data directory of a stopped node for the released binary.
-///
-/// # Panics
-/// When that fails.
-pub fn downgrade(folder: &Path) {
-    let mut process = Process::start(
-        Command::new(binaries::control())
-            .args(["data-dir", "downgrade"])
-            .arg(folder),
-    );
-    assert!(process.wait(LONG).success(), "{}", process.stderr());
-}
-
 /// Whether a report of autopilot shows this many healthy voters, of which a minority may fail. A
 /// server is listed as a voter as soon as its promotion begins; until that is committed, the
 /// cluster also needs a majority of the former voters.

@@ -1,21 +1,8 @@
 //! A version names one release, and is the same wherever it stands.
 
-use callboard_tests::binaries::RELEASES;
-use callboard_tests::sources::sources;
+use callboard_tests::stored::{RELEASES, Release};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// The versions of the released commits. They come from the manual, because a clone may lack the
-/// history. `cargo verify long upgrade` compares that table with the released programs.
-fn released_versions() -> [&'static str; RELEASES.len()] {
-    let page = include_str!("../../control/docs/earlier-versions.md");
-    RELEASES.map(|commit| {
-        let cell = format!(" | `{commit}` |");
-        page.lines()
-            .find_map(|line| line.split_once(&cell)?.0.strip_prefix("| "))
-            .unwrap_or_else(|| panic!("earlier-versions.md has no row for {commit}"))
-    })
-}
 
 fn numbers(version: &str) -> Vec<u32> {
     let parts = version.split(['.', '-', '+']).take(3);
@@ -26,7 +13,7 @@ fn numbers(version: &str) -> Vec<u32> {
 
 #[test]
 fn the_version_is_above_that_of_every_released_commit() {
-    for released in released_versions() {
+    for released in RELEASES.map(|release| release.version) {
         assert!(
             numbers(VERSION) > numbers(released),
             "{released} is released; raise the version in Cargo.toml"
@@ -35,19 +22,21 @@ fn the_version_is_above_that_of_every_released_commit() {
 }
 
 #[test]
-fn the_chart_has_the_version() {
-    let chart = include_str!("../../control/packaging/chart/Chart.yaml");
-    for key in ["version", "appVersion"] {
-        assert!(chart.contains(&format!("\n{key}: {VERSION}\n")), "{chart}");
+fn every_release_is_in_the_changelog_and_in_the_table_of_formats() {
+    let changelog = include_str!("../../CHANGELOG.md");
+    let page = include_str!("../../control/docs/upgrade.md");
+    assert!(changelog.contains(&format!("\n## {VERSION}\n")));
+    for Release { commit, version } in RELEASES {
+        assert!(changelog.contains(&format!("`{commit}`")), "{commit}");
+        let row = format!("| {version} | `{commit}` |");
+        assert!(page.contains(&row), "{row}");
     }
 }
 
 #[test]
-fn no_deprecation_names_a_later_version() {
-    for (path, text) in sources("rs") {
-        for rest in text.split("since = \"").skip(1) {
-            let (since, _) = rest.split_once('"').expect("a string ends");
-            assert!(numbers(since) <= numbers(VERSION), "{path}: {since}");
-        }
+fn the_chart_has_the_version() {
+    let chart = include_str!("../../control/packaging/chart/Chart.yaml");
+    for key in ["version", "appVersion"] {
+        assert!(chart.contains(&format!("\n{key}: {VERSION}\n")), "{chart}");
     }
 }

@@ -11,4 +11,4 @@ mod pair;
 mod relay;
 mod rights;
 mod size;
-mod upgrades;
+mod stored;

@@ -42,6 +42,11 @@ impl Pair {
         let consul =
             Consul::dev_with(&[&["-node=old", &access_control(THEIRS)], of_consul].concat());
         let node = Node::dev_with(&[&[&*access_control(MANAGEMENT)], of_callboard].concat());
+        Pair::of(consul, node)
+    }
+
+    /// Both must have the flag [`access_control`].
+    pub(super) fn of(consul: Consul, node: Node) -> Pair {
         let old = consul.http.with_token(THEIRS);
         wait::until_true("access control", LIMIT, || {
             old.get("/v1/acl/token/self").status == 200

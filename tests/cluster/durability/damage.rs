@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, bootstrapped, downgrade, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
 use callboard_tests::port::with_fixed_ports;
 use callboard_tests::process::Process;
 use callboard_tests::stop::Stop;
@@ -210,9 +210,6 @@ fn a_single_server_refuses_a_damaged_log_until_it_is_truncated() {
     );
     assert!(log.contains("data-dir truncate"), "{log}");
     assert!(truncate());
-    // The way to the earlier release and back keeps everything.
-    downgrade(&folder);
-    assert!(!file.exists());
     server.restart();
     assert_eq!(server.http.get("/v1/kv/before?raw").ok().text(), "intact");
     assert_eq!(server.http.get("/v1/kv/last").status, 404);

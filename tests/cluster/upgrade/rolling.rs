@@ -8,8 +8,9 @@ use std::process::Command;
 use std::thread;
 
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, downgrade, has_settled_voters, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, has_settled_voters, text, wait_for_leader};
 use callboard_tests::stop::Stop;
+use callboard_tests::stored::LAST;
 use callboard_tests::{binaries, wait};
 
 /// The number of writers.
@@ -32,9 +33,6 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
     );
     let name = servers[at].name.clone();
     let ports = ports[at].clone();
-    if program.starts_with(binaries::release(super::FORMAT_1).directory()) {
-        downgrade(&dir.join(&name));
-    }
     servers[at] = start(&name, program, dir, &ports);
     wait::until_true("the server to be healthy again", LONG * 2, || {
         servers.iter().all(is_healthy)
@@ -75,8 +73,10 @@ fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member 
     )
 }
 
-pub(super) fn servers_are_upgraded_under_load(release: &str) {
-    let released = binaries::released(release);
+#[test]
+#[ignore = "needs the last release: cargo verify long upgrade"]
+fn long_servers_are_upgraded_under_load() {
+    let released = LAST.control();
     let present = binaries::control();
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let free = [0; 3].map(|port: u16| port.to_string());

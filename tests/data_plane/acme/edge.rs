@@ -77,10 +77,20 @@ impl Edge {
 /// Makes a request on a new connection, and returns the serial number of the certificate. An
 /// error has the words of curl.
 pub(super) fn visit(port: u16, host: &str, root: &Path) -> Result<String, String> {
+    curl("--fail", port, host, root)
+}
+
+/// The same, whatever the status of the response.
+pub(super) fn handshake(port: u16, host: &str, root: &Path) -> Result<String, String> {
+    curl("--no-fail", port, host, root)
+}
+
+fn curl(on_error: &str, port: u16, host: &str, root: &Path) -> Result<String, String> {
     let address = format!("{host}:{port}");
     let output = Command::new("curl")
         .args([
-            "-sSf",
+            "-sS",
+            on_error,
             "--max-time",
             "30",
             "--noproxy",

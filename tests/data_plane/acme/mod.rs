@@ -3,6 +3,7 @@
 
 mod edge;
 mod pebble;
+mod stored;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -11,7 +11,7 @@ use crate::shell::commands;
 
 pub(super) const PAGE: &str = include_str!("../../../control/docs/kubernetes.md");
 /// The release whose chart and fragment must keep working.
-pub(super) const RELEASED: &str = "a75944dd";
+pub(super) const RELEASED: &str = callboard_tests::stored::LAST.commit;
 /// The path that lists the tokens of pods.
 pub(super) const LOGINS: &str = "acl/tokens?authmethod=kubernetes";
 pub(super) const UPGRADE: &str =

@@ -3,6 +3,8 @@
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
+use callboard_tests::stored::LAST;
+
 use super::cluster::{Cluster, LIMIT};
 use super::edge;
 use super::page::{LOGINS, PAGE, RELEASED, ROLLED_OUT, UPGRADE, block, git, manifest};
@@ -25,7 +27,7 @@ fn long_pods_call_a_virtual_machine_and_are_replaced_without_a_lost_call() {
 
     let released = git(&["show", &format!("{RELEASED}:control/docs/kubernetes.md")]);
     // The cluster has only the images of this version.
-    let released = released.replace(":0.6.0", concat!(":", env!("CARGO_PKG_VERSION")));
+    let released = released.replace(LAST.version, env!("CARGO_PKG_VERSION"));
     cluster.write("released.yaml", &manifest(&released, "Deployment"));
     cluster.loses_no_call(CALL, "users", "to the released fragment and back", || {
         for file in ["released.yaml", "web.yaml"] {

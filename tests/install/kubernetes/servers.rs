@@ -68,7 +68,7 @@ fn long_the_released_chart_is_upgraded_and_an_update_keeps_the_majority() {
     cluster.run("callboard kv put kept 1");
     let voters = cluster.run(VOTERS);
 
-    // The command of the released page leaves out the values that the chart has gained.
+    // This flag leaves out the values that the chart has gained.
     let released_upgrade = UPGRADE.replace("--reset-then-reuse-values", "--reuse-values");
     cluster.run(&format!("{released_upgrade}; {ROLLED_OUT}"));
     dns_is_not_published_with_the_api(&cluster, &released_upgrade);

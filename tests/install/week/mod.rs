@@ -47,7 +47,7 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
     }
     let mut week = Week::begin(&format!(
         "install '{}' /usr/local/bin/callboard; touch {EARLIER_RELEASE}",
-        binaries::released(binaries::LAST_RELEASE).display()
+        callboard_tests::stored::LAST.control().display()
     ));
     let replace = format!(
         "ln -sf /opt/callboard /usr/local/bin; systemctl stop callboard; rm {EARLIER_RELEASE}; \

@@ -82,7 +82,7 @@ async fn shop(client: &Client) {
     ));
 }
 
-/// This file exists while the agent of a host is of an earlier release.
+/// This file exists while the agent of a host is of the last release.
 pub(super) const EARLIER_RELEASE: &str = "/run/earlier-release";
 
 /// Reports each critical problem that the agent of this host lists, until the process ends.

@@ -7,8 +7,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use callboard_tests::binaries::{LAST_RELEASE, workspace};
+use callboard_tests::binaries::workspace;
 use callboard_tests::cargo::cargo;
+use callboard_tests::stored::LAST;
 use toml::{Table, Value};
 
 use crate::step::{Outcome, all, output, run};
@@ -47,7 +48,7 @@ fn unpack(directory: &Path) -> Result<(), String> {
     std::fs::create_dir_all(directory).map_err(failed)?;
 
     let archive = directory.join("release.tar");
-    run(git(&["archive", LAST_RELEASE, "--output"])
+    run(git(&["archive", LAST.commit, "--output"])
         .arg(&archive)
         .args(["--", "Cargo.toml", "Cargo.lock", "examples", "*.md"]))?;
     // With the times of the commit, cargo could take the files for those of its last run.
@@ -66,7 +67,7 @@ fn git(arguments: &[&str]) -> Command {
 /// Returns a source file with a function for each Rust block of the release's pages. A function is
 /// named after the page and the line of its block.
 fn blocks_as_functions(release: &Path) -> Result<String, String> {
-    let listed = output(&mut git(&["ls-tree", "-r", "--name-only", LAST_RELEASE]))?;
+    let listed = output(&mut git(&["ls-tree", "-r", "--name-only", LAST.commit]))?;
     let paths = String::from_utf8_lossy(&listed.stdout);
 
     let mut functions = String::new();
@@ -81,7 +82,8 @@ fn blocks_as_functions(release: &Path) -> Result<String, String> {
 
     if functions.is_empty() {
         return Err(format!(
-            "found no Rust block in the pages of {LAST_RELEASE}"
+            "found no Rust block in the pages of {}",
+            LAST.commit
         ));
     }
     Ok(format!(

@@ -177,7 +177,7 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         .current_dir(workspace())
         .args(["archive", commit, "--output"])
         .arg(&archive))?;
-    // All commits are built in one target directory. `-m` gives the files the current time, so that
+    // Each release is built in the same target directory. `-m` gives the files the current time, so that
     // cargo sees them as changed.
     run(Command::new("tar")
         .current_dir(&sources)
@@ -189,9 +189,14 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         "callboard-control",
         "--package",
         "callboard-sidecar",
+        "--package",
+        "callboard-examples",
     ];
+    // The example stands for an application, which writes other cache files than the sidecar.
+    let programs = ["callboard", "callboard-sidecar", "live_settings"];
     run(unoptimized("build")
         .args(packages)
+        .args(programs.iter().flat_map(|program| ["--bin", program]))
         .arg("--manifest-path")
         .arg(sources.path().join("Cargo.toml")))?;
 
@@ -199,11 +204,7 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
     let installed = directory.join("bin");
     let copy = |program| fs::copy(built.join(program), installed.join(program)).map(drop);
     fs::create_dir(&installed)
-        .and_then(|()| {
-            ["callboard", "callboard-sidecar"]
-                .into_iter()
-                .try_for_each(copy)
-        })
+        .and_then(|()| programs.into_iter().try_for_each(copy))
         .map_err(|error| format!("copying the programs of {commit}: {error}"))
 }
 

@@ -2,10 +2,11 @@
 
 use std::process::{Command, Stdio};
 
-use callboard_tests::binaries::{self, LAST_RELEASE, RELEASES, release, workspace};
+use callboard_tests::binaries::{self, workspace};
 use callboard_tests::cargo::cargo;
 use callboard_tests::seed;
 use callboard_tests::sources::sources;
+use callboard_tests::stored::LAST;
 use callboard_tests::tools::{self, Tool};
 
 use crate::install::{self, Package};
@@ -56,7 +57,7 @@ pub(super) fn quickstart() -> Outcome {
 
 pub(super) fn week() -> Outcome {
     prepare((INSTALL.run)())?;
-    install::tool(&release(LAST_RELEASE))?;
+    install::tool(&LAST.tool())?;
     tests("binary(=install) and test(week::long_)")
 }
 
@@ -86,10 +87,7 @@ pub(super) fn judgments() -> Outcome {
 }
 
 pub(super) fn bridge() -> Outcome {
-    install::all(
-        &[],
-        &[tools::CONSUL, release("ed799add"), release("a75944dd")],
-    )?;
+    install::all(&[], &[tools::CONSUL])?;
     tests("(binary(=cli) or binary(=install)) and test(/^(bridge|migration)::.*long_/)")
 }
 
@@ -164,7 +162,7 @@ pub(super) fn seeds() -> Outcome {
 
 pub(super) fn upgrade() -> Outcome {
     prepare((INSTALL.run)())?;
-    RELEASES.map(release).iter().try_for_each(install::tool)?;
+    install::tool(&LAST.tool())?;
     tests("binary(=cluster) and test(/^upgrade::/)")
 }
 

@@ -304,18 +304,36 @@ const DEBUG: Group = Group {
             ],
             length_variable: None,
         },
+        LongStep {
+            step: Step::new(
+                "bridge",
+                "100,000 keys, an import of 500 MB, and locks and failures in a move",
+                runs::bridge,
+            ),
+            minutes: 15,
+            concerns: &[
+                "control/migrate/src",
+                "control/registry/src/bridge.rs",
+                "control/registry/src/stored",
+                "control/src/cli/bridge.rs",
+                "control/src/cli/migrate.rs",
+                "tests/cli/bridge",
+                "tests/install/migration",
+            ],
+            length_variable: None,
+        },
     ],
 };
 
 const HISTORY: Group = Group {
     name: "history",
-    needs: "the programs of the released commits, from the git history",
-    build_minutes: 35,
+    needs: "the programs of the last release, from the git history",
+    build_minutes: 20,
     steps: &[
         LongStep {
             step: Step::new(
                 "upgrade",
-                "data, caches and clusters of the released commits, built from the history",
+                "a rolling upgrade from the last release, built from the history",
                 runs::upgrade,
             ),
             minutes: 10,
@@ -327,7 +345,7 @@ const HISTORY: Group = Group {
                 "control/cli/src/init",
                 "sdk/src/watch",
                 "Cargo.lock",
-                "tests/src/binaries.rs",
+                "tests/src/stored.rs",
                 "tests/cluster/upgrade",
             ],
             length_variable: None,
@@ -347,26 +365,8 @@ const HISTORY: Group = Group {
                 "control/cluster/src/tokens",
                 "control/node/src/connect",
                 "sidecar/src/server",
-                "tests/src/binaries.rs",
+                "tests/src/stored.rs",
                 "tests/install/week",
-            ],
-            length_variable: None,
-        },
-        LongStep {
-            step: Step::new(
-                "bridge",
-                "100,000 keys, an import of 500 MB, and locks, failures and upgrades in a move",
-                runs::bridge,
-            ),
-            minutes: 15,
-            concerns: &[
-                "control/migrate/src",
-                "control/registry/src/bridge.rs",
-                "control/registry/src/compat.rs",
-                "control/src/cli/bridge.rs",
-                "control/src/cli/migrate.rs",
-                "tests/cli/bridge",
-                "tests/install/migration",
             ],
             length_variable: None,
         },

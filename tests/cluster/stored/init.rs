@@ -1,0 +1,121 @@
+//! `init` goes on with the directory, and the applications, of a released `init`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::UNIX_EPOCH;
+
+use callboard_tests::member::LONG;
+use callboard_tests::namespace::Namespace;
+use callboard_tests::process::{Process, succeed};
+use callboard_tests::stored::{Fixture, since};
+use callboard_tests::{binaries, tools, wait};
+use serde_json::json;
+
+use crate::default_address::configure;
+
+/// The token of `web`, in the directory of the cluster.
+const TOKEN: &str = "s1/services/web.token";
+
+#[test]
+#[ignore = "needs libfaketime, and root for network namespaces: cargo verify"]
+fn the_directory_still_runs_its_cluster_and_knows_its_applications() {
+    for release in since("1ffcaaff") {
+        let fixture = Fixture::open(*release, "init", record);
+        let recorded_s = fixture.expected()["recorded_s"].as_i64().expect("a time");
+        let site = Site::new(&fixture, binaries::control(), recorded_s);
+        let _server = site.start_server();
+        site.until_done("init -renew");
+        site.until_done("init -client h1=10.0.0.2");
+        if !release.is_since("87f10091") {
+            continue;
+        }
+
+        let token = || fs::read_to_string(site.cluster.join(TOKEN)).expect("web has a token");
+        let first_token = token();
+        let other = "init -host s1 -service api -public 8080 -- /bin/app";
+        let said = succeed(&mut site.command(other));
+        assert!(said.contains("web has the port 8080"), "{said}");
+
+        let said = succeed(&mut site.command("init -host s1 -service web -- /bin/app"));
+        assert!(said.contains("no longer gets MODE"), "{said}");
+        assert_eq!(token(), first_token);
+    }
+}
+
+fn record(fixture: &Fixture) {
+    let site = Site::new(fixture, fixture.release.control(), now_s());
+    let mut init = site.host.inside(&site.program);
+    succeed(
+        init.args(["init", "-server", "s1=10.0.0.1", "cluster"])
+            .current_dir(fixture.path()),
+    );
+
+    let _server = site.start_server();
+    site.until_done("init -renew");
+    if fixture.release.is_since("87f10091") {
+        site.until_done("init -host s1 -service web -public 8080 -env MODE=fast -- /bin/app");
+    }
+    fixture.set_expected(&json!({"recorded_s": now_s()}));
+}
+
+fn now_s() -> i64 {
+    let now = UNIX_EPOCH.elapsed().expect("the clock is after 1970");
+    now.as_secs() as i64
+}
+
+/// The directory of a cluster, on a host of its own, because that cluster has the default ports.
+struct Site {
+    host: Namespace,
+    program: PathBuf,
+    cluster: PathBuf,
+    /// What is added to the clock of its programs, because its certificates expire after a year.
+    clock_offset: String,
+    settings: tempfile::TempDir,
+}
+
+impl Site {
+    fn new(fixture: &Fixture, program: PathBuf, time_s: i64) -> Site {
+        let host = Namespace::make("init");
+        configure(&host, "address add 10.0.0.1/32 dev lo");
+        Site {
+            host,
+            program,
+            clock_offset: format!("{:+}", time_s + 1 - now_s()),
+            cluster: fixture.path().join("cluster"),
+            settings: tempfile::tempdir().expect("creating a temporary directory succeeds"),
+        }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.host.inside(&self.program);
+        command.args(line.split(' ')).current_dir(&self.cluster);
+        command.envs(tools::wrong_clock(&self.clock_offset));
+        command
+    }
+
+    /// Repeats a command until the server has a leader and takes it.
+    fn until_done(&self, line: &str) {
+        let mut said = Vec::new();
+        let done = wait::within(LONG, || {
+            let output = self.command(line).output().expect("the program starts");
+            said = output.stderr;
+            output.status.success().then_some(())
+        });
+        assert!(done.is_some(), "{line}: {}", String::from_utf8_lossy(&said));
+    }
+
+    /// The server uses its files where they are, instead of the places of an installation.
+    fn start_server(&self) -> Process {
+        let part = self.cluster.join("s1");
+        let text = |path: &Path| path.to_str().expect("the path is UTF-8").to_owned();
+        let settings = fs::read_to_string(part.join("callboard.hcl"))
+            .expect("init has written it")
+            .replace("/etc/callboard/control", &text(&part))
+            .replace("/var/lib", &text(&self.cluster.with_file_name("data")));
+
+        let file = self.settings.path().join("callboard.hcl");
+        fs::write(&file, settings).expect("writing succeeds");
+        Process::start(self.command("agent -config-file").arg(file))
+    }
+}
