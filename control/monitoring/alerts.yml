@@ -62,13 +62,11 @@ groups:
           summary: "No caller has a healthy endpoint of {{ $labels.service }}."
           action: "The checks of its instances say why: callboard services, or the console."
       - alert: CallsFail
-        # Only outcomes include failed gRPC calls and abandoned requests; sidecars of earlier releases have only requests.
+        # Only outcomes include failed gRPC calls and abandoned requests.
         # The SDK counts a call either as failed or as a response. Their labels differ, so the inner "or" keeps both.
         expr: >
           sum by (service) (rate(callboard_client_outcomes_total{outcome!="success"}[5m]))
           / sum by (service) (rate(callboard_client_outcomes_total[5m])) > 0.05
-          or sum by (service) (rate(callboard_client_requests_total{class=~"5xx|error"}[5m]))
-          / sum by (service) (rate(callboard_client_requests_total[5m])) > 0.05
           or sum by (service) (rate(callboard_client_calls_failed_total[5m])
           or rate(callboard_client_responses_total{class="5xx"}[5m]))
           / sum by (service) (rate(callboard_client_calls_total[5m])) > 0.05
@@ -78,8 +76,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.service }} fail."
           action: "The label reason of callboard_client_failures_total (sidecar) or callboard_client_calls_failed_total (SDK)."
       - alert: CatalogOutdated
-        # Sidecars of earlier releases report an age for their own application.
-        expr: callboard_client_snapshot_age_seconds{service!~"inbound:.*"} > 300
+        expr: callboard_client_snapshot_age_seconds > 300
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -34,7 +34,6 @@
 pub mod command_line {}
 
 pub mod cli;
-mod compat;
 pub mod config;
 pub mod error;
 #[cfg(test)]

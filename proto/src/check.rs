@@ -119,8 +119,7 @@ pub struct Check {
     /// How the check is run; none for a check that is not run.
     pub definition: Option<Box<CheckDefinition>>,
     /// For a check of the catalog, the definition as its client wrote it: a JSON object as text,
-    /// or empty. For a check of an agent, see [`Check::reader`] and
-    /// [`Check::is_of_application`].
+    /// or empty. For a check of an agent, a control node stores its own marks here.
     pub shown_definition: Text,
     /// How it was registered.
     pub owner: CheckOwner,

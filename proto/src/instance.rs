@@ -73,8 +73,8 @@ pub struct Instance {
     /// Whether other clients may change the tags.
     pub enable_tag_override: bool,
     /// The proxy settings as the client wrote them: a JSON object as text, or empty. Stored as
-    /// text because the registry does not interpret them. For a space at the end, see
-    /// [`Instance::is_of_application`].
+    /// text because the registry does not interpret them. A space at the end is a mark of
+    /// the control node.
     pub proxy: Text,
     /// Whether it supports mutual TLS natively.
     pub connect_native: bool,

@@ -56,7 +56,6 @@ pub mod intention;
 pub mod json;
 pub mod keeper;
 pub mod kv;
-pub mod legacy_text;
 pub mod name;
 pub mod node;
 pub mod ports;
@@ -72,6 +71,7 @@ pub mod session;
 pub mod spelling;
 pub mod subdomain;
 pub mod text;
+pub mod text_facts;
 
 pub use check::{Check, CheckStatus};
 pub use config_entry::spill;

@@ -62,25 +62,16 @@ fn calls_are_listed_at_a_client_agent_of_another_datacenter() {
 }
 
 #[test]
-fn an_earlier_leader_is_named() {
+fn a_registry_without_single_calls_is_named() {
     let node = Node::dev();
     let facade = Facade::of(node.http);
-    let earlier = json!({"Services": [], "Edges": [], "Endpoints": [], "Incomplete": false});
-    facade.alter(&[
-        ("/v1/traffic/calls", "", Value::Null),
-        ("/v1/traffic", "", earlier),
-    ]);
+    facade.alter(&[("/v1/traffic/calls", "", Value::Null)]);
 
-    for (line, code, part) in [
-        ("calls db", 1, "keeps no single calls"),
-        ("top db", 0, "the leader runs an earlier release"),
-    ] {
-        let output = finish(&mut command_at(&facade.address.to_string(), line));
-        assert!(
-            output.code == code && words(&output).contains(part),
-            "{output:?}"
-        );
-    }
+    let output = finish(&mut command_at(&facade.address.to_string(), "calls db"));
+    assert!(
+        output.code == 1 && words(&output).contains("keeps no single calls"),
+        "{output:?}"
+    );
 }
 
 #[test]

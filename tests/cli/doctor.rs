@@ -127,9 +127,9 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     };
     let members = |statuses: [u8; 3]| {
         json!([
-            member("n1", statuses[0], "0.3.0"),
-            member("n2", statuses[1], "0.3.0"),
-            member("n3", statuses[2], "0.3.0")
+            member("n1", statuses[0], "1.1.0"),
+            member("n2", statuses[1], "1.1.0"),
+            member("n3", statuses[2], "1.1.0")
         ])
     };
     let voters = [1, 2, 3].map(|nth| {
@@ -215,9 +215,9 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             vec![(
                 "/v1/agent/members",
                 "",
-                json!([member("n1", 1, "0.3.0"), member("n2", 1, "0.2.0")]),
+                json!([member("n1", 1, "1.1.0"), member("n2", 1, "1.0.0")]),
             )],
-            "different releases: 0.2.0, 0.3.0",
+            "different releases: 1.0.0, 1.1.0",
             "finish the upgrade",
         ),
         (

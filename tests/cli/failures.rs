@@ -148,25 +148,10 @@ fn a_token_learns_only_that_calls_are_hidden() {
 }
 
 #[test]
-fn the_figures_of_an_earlier_release_are_judged_and_consul_has_none() {
+fn a_registry_without_figures_of_calls_is_healthy() {
     let node = Node::dev();
     let facade = Facade::of(node.http);
     let at_facade = |line: &str| finish(&mut command_at(&facade.address.to_string(), line));
-    let earlier = json!({
-        "Services": [
-            {"Service": "db", "Processes": 1, "Rate": 10.0, "ErrorShare": 0.6, "Ejected": 0},
-        ],
-        "Endpoints": [{"ID": "db-1", "Node": "a", "Rate": 6.0, "ErrorShare": 1.0, "Ejections": []}],
-        "Edges": [],
-        "Incomplete": false,
-    });
-    facade.alter(&[("/v1/traffic", "", earlier)]);
-    check(
-        &at_facade("status"),
-        8,
-        "60% of calls fail (30 of 50); db-1 on a: 30 of 30 calls failed",
-    );
-    check(&at_facade("top"), 0, "40.0% success");
 
     facade.alter(&[("/v1/traffic", "", Value::Null)]);
     check(&at_facade("status"), 0, "dc1: healthy (");

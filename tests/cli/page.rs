@@ -24,7 +24,6 @@ const LINES: &[(&str, &str)] = &[
     ("", "completion tcsh"),
     ("", "exec -wait=1s uptime"),
     ("", "exec -tag=v1 uptime"),
-    ("", "data-dir downgrade {folder}"),
     ("", "data-dir truncate {folder}"),
     ("", "keygen"),
     ("", "init"),

@@ -44,7 +44,7 @@ await drive(async (page) => {
   await page.getByRole("button", { name: /^db 100 % success .* 1 ejected/ }).waitFor();
   await row(/^shop cart 99.9 % 200 0.1 %/).waitFor();
 
-  // A leader of an earlier release has no verdict, and one before that no figures.
+  // Figures without a verdict, and then no figures.
   const earlier = { Services: [{ Service: "db", Rate: 1, ErrorShare: 0.6 }], Edges: [], Endpoints: [], Incomplete: false };
   await page.route("**/v1/traffic", (route) => route.fulfill({ json: earlier }));
   await page.goto(`${node}/ui/dc1/services`);

@@ -32,12 +32,11 @@
 //!
 //! 1. `audit_log`, `console`, `response`, `guard`, `query`, `consul_link`: parts without a request.
 //! 2. `api`: the [`Api`], which holds their caches.
-//! 3. `request`, `read`, `route`, `compat`, `placement`: what all handlers share.
+//! 3. `request`, `read`, `route`, `placement`: what all handlers share.
 //! 4. `handlers`, `serve`: the routes, and the server.
 
 mod api;
 mod audit_log;
-mod compat;
 pub mod console;
 mod consul_link;
 mod guard;

@@ -78,9 +78,7 @@ async fn read(api: &Api, calls: &Calls) -> Result<(SampledCalls, bool), Failure>
             Kind::Failed,
             "the agent or its leader keeps no single calls",
         );
-        return Err(failure.hint(
-            "Consul and earlier releases of Callboard do not; upgrade the servers and this agent",
-        ));
+        return Err(failure.hint("Consul does not; ask a node of Callboard"));
     }
     let answer = success(DOING, answer)?;
     let is_filtered = answer.header(FILTERED_BY_ACLS) == Some("true");
@@ -115,7 +113,7 @@ fn screen(sample: &SampledCalls, is_filtered: bool, calls: &Calls) -> String {
         } else {
             format!(
                 "No single calls to {service} were reported in the last five minutes. \
-                 {HOW_TO_REPORT} Those of earlier releases send only totals."
+                 {HOW_TO_REPORT}"
             )
         };
         parts.push(terminal.wrap(0, &text) + "\n");

@@ -1,6 +1,6 @@
 //! The outputs of checks in reports.
 //!
-//! An agent of Consul or of an earlier release writes even the first output of a failing check to
+//! An agent of Consul writes even the first output of a failing check to
 //! the registry only after minutes. It always knows the newest output of its own checks.
 
 use std::collections::BTreeMap;

@@ -141,12 +141,9 @@ async fn promote(flags: Promote) -> CommandResult {
     let target = Target::new("/v1/operator/datacenters/promote").flag("force", flags.force);
     let response = success(doing, api.ask(Method::PUT, target, "", TIMEOUT).await?)?;
 
-    // Servers of earlier releases respond without a body.
-    if !response.body.is_empty() {
-        let promotion: Promotion = decode(doing, &response)?;
-        if let Some(reason) = promotion.handover_error {
-            print_note(format!("warning: promoted by force, because {reason}"));
-        }
+    let promotion: Promotion = decode(doing, &response)?;
+    if let Some(reason) = promotion.handover_error {
+        print_note(format!("warning: promoted by force, because {reason}"));
     }
     print_line("The datacenter is the primary")?;
     Ok(0)

@@ -204,13 +204,6 @@ impl History {
                  its -version.",
             );
         }
-        // A server of an earlier release ignores `?version=`, and would purge all old versions.
-        if !versions.is_empty() && self.purges().await?.is_none() {
-            return Err(Failure::new(
-                Kind::Failed,
-                "the server's release would purge all old versions; upgrade it first",
-            ));
-        }
 
         purge
             .consent
@@ -229,17 +222,10 @@ impl History {
         Ok(0)
     }
 
-    /// `None` if the server is of release 0.3.1, which responds with the versions, without values.
-    async fn purges(&self) -> Result<Option<Vec<VersionShown>>, Failure> {
-        let rows: Vec<VersionShown> = self
-            .api
-            .json(READING, self.target(None).flag("purges", true))
-            .await?;
-        Ok(rows.iter().all(|row| row.value.is_some()).then_some(rows))
-    }
-
     async fn print_purges(&self) -> Result<(), Failure> {
-        for purge in self.purges().await?.unwrap_or_default() {
+        let target = self.target(None).flag("purges", true);
+        let purges: Vec<VersionShown> = self.api.json(READING, target).await?;
+        for purge in purges {
             let versions = purge
                 .bytes()
                 .map_err(|error| Failure::caused_by(Kind::Failed, READING, &error))?;
@@ -308,7 +294,6 @@ fn line(row: &VersionShown, shows_key: bool) -> Vec<String> {
     let change = match row.action {
         _ if shows_key => row.key.to_string(),
         VersionAction::Delete => "deleted".to_owned(),
-        // A server of an earlier release does not say what has changed.
         VersionAction::Set => format!(
             "{}{}",
             row.change.as_deref().unwrap_or("set"),

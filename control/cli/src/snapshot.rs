@@ -214,11 +214,7 @@ async fn restore(
         .await?;
     if dry_run || datacenters.len() > 1 {
         let answer = upload(&api, &file, Target::new("/v1/snapshot/check"), "checking").await?;
-        // A server of Callboard 0.3.1 has no such check and responds with 404. That fails only a
-        // dry run.
-        if dry_run || answer.status != http::StatusCode::NOT_FOUND {
-            print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
-        }
+        print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
     }
     if dry_run {
         return print_line("Nothing was restored").map(|()| 0);

@@ -27,6 +27,9 @@ pub enum Error {
     /// The command does not fit the state. Nothing was written.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The named member could not read the write. Nothing was written.
+    #[error("{0} last ran a release that cannot store this write; upgrade or remove it first")]
+    NeedsUpgrade(Arc<str>),
     /// The node is stopping. The write may have taken effect.
     #[error("the control node is stopping")]
     Stopping,

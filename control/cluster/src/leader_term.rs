@@ -116,6 +116,7 @@ impl LeaderTerm {
         if self.is_over() {
             return Err(Error::NoLeader);
         }
+        self.cluster.check_readers(commands)?;
 
         let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
         if batch::must_split(&entry, commands) {

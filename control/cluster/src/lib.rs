@@ -104,10 +104,10 @@ pub use gossip::{
 pub use handle::restore::Restore;
 pub use handle::{Cluster, View};
 pub use leader_term::LeaderTerm;
-pub use membership::former_address::FormerAddress;
 pub use membership::join::retry_join;
 pub use membership::leave::{LeaveError, Left};
 pub use membership::removal::ForceLeaveError;
+pub use membership::stored::FormerAddress;
 pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use pauses::Pause;
 pub use role::Role;

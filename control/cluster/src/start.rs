@@ -32,9 +32,10 @@ use crate::handle::read_barrier::ReadBarriers;
 use crate::handle::{Cluster, Shared};
 use crate::identity::node_uuid;
 use crate::membership::cluster_id::IdFile;
+use crate::membership::peer_releases::PeerReleases;
 use crate::membership::recovery;
 use crate::membership::{
-    bootstrap, cluster_id, coordinates, former_address, join, known_members, reconcile,
+    bootstrap, cluster_id, coordinates, join, known_members, reconcile, stored,
 };
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::pauses::PauseDetector;
@@ -76,7 +77,7 @@ impl Cluster {
             let local = local_member(&options, log.raft.node_id());
             let network = options.network;
             if let Some(data_dir) = &options.data_dir {
-                former_address::store(data_dir, network.advertise).await;
+                stored::store(data_dir, network.advertise).await;
             }
 
             let consensus_tasks = tasks.on(&options.consensus_runtime);
@@ -184,9 +185,10 @@ impl Cluster {
     ) {
         let tasks = self.tasks();
         let stop = || self.shared.stop.clone();
+        let releases = PeerReleases::open(self.clone(), data_dir.as_deref());
         tasks.duty(
             "reconcile members",
-            reconcile::run(self.clone(), autopilot, stop()),
+            reconcile::run(self.clone(), autopilot, releases, stop()),
         );
 
         tasks.duty("detour", detour_search::run(self.clone(), stop()));
@@ -429,6 +431,7 @@ fn shared_state(
         bootstrap_promise: BootstrapPromise::default(),
         voter_change: tokio::sync::Mutex::default(),
         voter_names: Mutex::default(),
+        readers: Mutex::default(),
         leaving: AtomicBool::new(false),
         leave: tokio::sync::Mutex::default(),
         stop_reason: OnceLock::new(),

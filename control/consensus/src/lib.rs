@@ -34,7 +34,7 @@
 //! | `checkpoint` | checkpoint files: format, checksum, retention, which one a restart loads |
 //! | `data_dir`, `file_names` | the lock of the data directory; the names of the files in it |
 //! | [`folder`] | access to files, which a simulation replaces |
-//! | [`offline`] | converts or truncates the log of a stopped node |
+//! | [`offline`] | truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
 //! | `recover`, `era` | new members for a cluster that lost its majority |

@@ -1,6 +1,6 @@
 //! Changes of the members, one at a time. All are called on the leader.
 //!
-//! Adding or removing a voter is one log entry. A leader of an earlier release writes two, and
+//! Adding or removing a voter is one log entry. A stored log may have two for it, and
 //! between them both the old and the new majority must agree.
 
 use std::collections::BTreeSet;

@@ -6,28 +6,11 @@ use std::path::Path;
 use crate::checkpoint::CheckpointStore;
 use crate::data_dir::DataDir;
 use crate::error::Error;
-use crate::log::format1::{self, Occupant};
+use crate::log::stored::{self, Occupant};
 use crate::log::{Loss, ScannedLog};
 use crate::machine::Nothing;
 use crate::options::Options;
 use crate::types::Meta;
-
-/// Converts the log to the format of release 0.3.0. Returns false if there is nothing to convert.
-///
-/// # Errors
-/// When the directory is missing, in use or unusable, or its log is damaged. This release can still
-/// open it.
-pub fn downgrade(path: &Path) -> Result<bool, Error> {
-    let Some((_lock, log, checkpoint)) = inspect(path)? else {
-        return Ok(false);
-    };
-    let files = log.open(&checkpoint, Loss::Refused)?;
-    format1::downgrade(files).map_err(|source| Error::DataDir {
-        path: path.to_owned(),
-        source,
-    })?;
-    Ok(true)
-}
 
 /// Truncates a damaged log before the damage, even if no other node has the rest. Returns false if
 /// there is no damage.
@@ -50,7 +33,7 @@ fn inspect(path: &Path) -> Result<Option<(DataDir, ScannedLog, Meta)>, Error> {
     };
     let dir = DataDir::open_existing(path)?;
     let folder = dir.folder();
-    if format1::occupant(&*folder).map_err(unreadable)? != Occupant::Note {
+    if stored::occupant(&*folder).map_err(unreadable)? != Occupant::Note {
         return Ok(None);
     }
     let log = ScannedLog::read(folder.clone(), 0, Options::default().segment_bytes)

@@ -475,8 +475,8 @@ impl Raft {
             ..
         } = &*self.shared;
 
-        // The entries must directly follow `prev_log_id`. A leader of an earlier Callboard release
-        // may skip entries that it has purged, and the engine would store the rest after a gap.
+        // The entries must directly follow `prev_log_id`. The engine would store them after a
+        // gap.
         let expected = request.prev_log_id.next_index();
         if let Some(first) = request
             .entries

@@ -15,7 +15,6 @@ use crate::json::{pruned, text, without};
 use crate::keys::{KEYS_PER_PIECE, Keys, Values};
 use crate::ledger::{ABSENT, Entry, Ledger, Part};
 use crate::remote::Remote;
-use crate::row::Form;
 use crate::write::Writer;
 use crate::{defaults, hosts, read, row};
 
@@ -322,17 +321,11 @@ impl<'a> Import<'a> {
             return Ok(());
         }
 
-        let form = match row::open(self.remote).await {
-            Ok(()) => Form::Row,
-            // A server or bridge runs an earlier version, which keeps the ledger in keys. The first
-            // bridge of this version takes them over.
-            Err(Error::Conflict(_)) => Form::Keys,
-            Err(error) => return Err(error),
-        };
+        row::open(self.remote).await?;
 
         // Each part has its own ledger. The rows are entered as if a bridge had copied them.
         for part in [Part::Access, Part::Rules] {
-            let mut ledger = Ledger::load(self.remote, part, form).await?;
+            let mut ledger = Ledger::load(self.remote, part).await?;
             for row in granting
                 .iter()
                 .filter(|row| row.noun.is_acl() == (part == Part::Access))
@@ -369,7 +362,7 @@ async fn read_target(
     }
 
     for (id, query) in target.of(RowKind::Query) {
-        // Exports of earlier releases identify a query without a name by its service.
+        // A stored export may identify a query without a name by its service.
         let name = format!("({})", query["Service"]);
         if query["Name"].is_null() && source.get(RowKind::Query, &name).is_some() {
             target.remove(RowKind::Query, &id);

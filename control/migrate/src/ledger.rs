@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub(crate) use callboard_registry::LedgerEntry as Entry;
+use callboard_registry::{BridgeCommand, LedgerPage};
 
 use crate::document::RowId;
 use crate::error::Error;
 use crate::json::digest;
 use crate::remote::Remote;
-use crate::row::Form;
-use crate::store;
+use crate::row;
+use crate::stored::FormerLedger;
 
 /// The number of rows on a page.
 const PAGE: usize = 256;
@@ -36,14 +37,13 @@ pub(crate) enum Part {
 #[derive(Debug)]
 pub(crate) struct Ledger {
     prefix: String,
-    form: Form,
     pages: BTreeMap<String, BTreeMap<u64, Entry>>,
     /// The page of each entry.
     places: HashMap<u64, String>,
     with_room: BTreeSet<String>,
     unsaved: BTreeSet<String>,
-    /// The ledger of release `ed799add`, until this one is first saved.
-    former: HashMap<String, [Option<String>; 2]>,
+    /// Counts until this ledger is first saved.
+    former: FormerLedger,
 }
 
 fn id(row: &RowId) -> u64 {
@@ -51,13 +51,11 @@ fn id(row: &RowId) -> u64 {
 }
 
 impl Ledger {
-    const FORMER_PREFIX: &str = "callboard-bridge/rows/";
-
     /// Reads the ledger of one part of the data: the digests of its rows when both clusters last
-    /// agreed, stored in pages. `form` says where Callboard stores them.
-    pub(crate) async fn load(remote: &Remote, part: Part, form: Form) -> Result<Self, Error> {
+    /// agreed, stored in pages.
+    pub(crate) async fn load(remote: &Remote, part: Part) -> Result<Self, Error> {
         let prefix = format!("{part:?}/").to_lowercase();
-        let all = form.ledger(remote).await?;
+        let all: BTreeMap<String, LedgerPage> = row::part(remote, "ledger").await?;
         let pages: BTreeMap<_, _> = all
             .into_iter()
             .filter_map(|(name, page)| Some((name.strip_prefix(&prefix)?.to_owned(), page)))
@@ -74,16 +72,13 @@ impl Ledger {
             .map(|(name, _)| name.clone())
             .collect();
 
-        // An earlier version of Callboard kept the ledger in another format, which is used only
-        // until the first page is saved.
-        let mut former = HashMap::new();
-        if pages.is_empty() {
-            let parts = store::load_all::<HashMap<_, _>>(remote, Self::FORMER_PREFIX).await?;
-            former = parts.into_values().flatten().collect();
-        }
+        let former = if pages.is_empty() {
+            FormerLedger::load(remote).await?
+        } else {
+            FormerLedger::default()
+        };
         Ok(Self {
             prefix,
-            form,
             pages,
             places,
             with_room,
@@ -92,20 +87,11 @@ impl Ledger {
         })
     }
 
-    /// The entry that follows from the former ledger. Its digests are of another form, so it tells
-    /// only which sides had the row.
+    /// The entry that follows from the former ledger.
     pub(crate) fn inherited(&self, row: &RowId, now: Marks) -> Option<Entry> {
-        if self.former.is_empty() {
-            return None;
-        }
-        match (
-            self.former
-                .get(&callboard_cluster::acl::digest(&row.to_string())[..12])?,
-            now,
-        ) {
-            // The two sides are Consul and Callboard, in this order.
-            ([None, Some(_)], _) => Some(Entry::Own),
-            ([Some(_), Some(_)], [ABSENT, mark] | [mark, ABSENT]) => Some(Entry::Synced([mark; 2])),
+        match (self.former.sides_with(row)?, now) {
+            ([false, true], _) => Some(Entry::Own),
+            ([true, true], [ABSENT, mark] | [mark, ABSENT]) => Some(Entry::Synced([mark; 2])),
             _ => None,
         }
     }
@@ -163,11 +149,11 @@ impl Ledger {
     }
 
     pub(crate) async fn save(&mut self, remote: &Remote) -> Result<(), Error> {
-        self.former = HashMap::new();
+        self.former = FormerLedger::default();
         while let Some(name) = self.unsaved.first() {
             let page = &self.pages[name];
             let name = format!("{}{name}", self.prefix);
-            self.form.put_page(remote, name, page).await?;
+            row::change(remote, BridgeCommand::PutPage(name, page.clone())).await?;
             self.unsaved.pop_first();
         }
         Ok(())

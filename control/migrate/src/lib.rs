@@ -30,14 +30,12 @@
 //! 2. `document` compares the two, and `import` decides what to write.
 //! 3. `write` applies the differences, and `keys` those of keys.
 //! 4. `import` reads the target again to find what it has changed, and notes the copied rights in
-//!    the `ledger`. That is stored in the `row` of the move, or in keys by an earlier release
-//!    (`compat`).
+//!    the `ledger`. That is stored in the `row` of the move.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 
 mod access;
 pub mod bridge;
-mod compat;
 mod defaults;
 mod document;
 mod error;
@@ -52,6 +50,7 @@ mod remote;
 mod row;
 mod rules;
 mod store;
+mod stored;
 mod write;
 
 pub use document::{Change, Refused, RegistryContents, RowId, RowKind};

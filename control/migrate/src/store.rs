@@ -1,4 +1,4 @@
-//! The keys that a bridge needs on either side, and those of earlier releases. Their values are JSON.
+//! The keys that a bridge needs on either side. Their values are JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -17,12 +17,6 @@ impl Registry {
         self.acme.get(edge)
     }
 
-    /// Whether any edge has a row.
-    #[must_use]
-    pub fn has_acme(&self) -> bool {
-        !self.acme.is_empty()
-    }
-
     /// The index of a row. A deleted one leaves no trace, so an absent one has the newest index.
     pub(crate) fn acme_index(&self, edge: &str) -> Index {
         self.acme(edge).map_or(self.index, |row| row.modified)
@@ -64,7 +58,7 @@ impl Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{ACME_COMMANDS, Command, Hidden};
+    use crate::command::{Command, Hidden};
     use crate::topic::ChangedTopics;
 
     fn apply(registry: &mut Registry, command: AcmeCommand) -> bool {
@@ -100,16 +94,15 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_has_the_new_format_only_while_there_is_a_row() {
+    fn a_checkpoint_keeps_the_row_until_it_is_deleted() {
         let mut registry = Registry::default();
         apply(&mut registry, set("{}", 0));
-        let bytes = checkpoint(&registry);
-        assert_eq!(Registry::commands_in(&bytes), ACME_COMMANDS);
-        let read = Registry::read_from(&mut &bytes[..]).unwrap();
+        let read = Registry::read_from(&mut &checkpoint(&registry)[..]).unwrap();
         assert_eq!(read.acme, registry.acme);
 
         let edge = "edge".into();
         assert!(apply(&mut registry, AcmeCommand::Delete { edge }));
-        assert_eq!(Registry::commands_in(&checkpoint(&registry)), 0);
+        let read = Registry::read_from(&mut &checkpoint(&registry)[..]).unwrap();
+        assert!(read.acme("edge").is_none());
     }
 }

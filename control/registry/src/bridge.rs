@@ -1,5 +1,7 @@
 //! Writes and reads the row of a move from Consul.
 
+mod stored;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -7,19 +9,18 @@ use callboard_proto::Index;
 use callboard_proto::bridge::{Move, Phase, STATE};
 
 use crate::command::{BridgeCommand, Outcome};
-use crate::compat;
 use crate::state::{Change, Registry};
 use crate::table::{BridgeBoard, BridgeRow};
 use crate::topic::{ChangedTopics, Topic};
 
 impl Registry {
-    /// The row of the move; none before the first bridge or import of this release.
+    /// The row of the move; none until a bridge or an import has opened it.
     #[must_use]
     pub fn bridge(&self) -> Option<&BridgeRow> {
         self.bridge.as_deref()
     }
 
-    /// The state of the move, from the row or else from the keys of an earlier release.
+    /// The state of the move, from the row or else from the keys in which it is still stored.
     #[must_use]
     pub fn bridge_board(&self) -> BridgeBoard {
         self.bridge()
@@ -46,7 +47,16 @@ impl Registry {
     pub fn own_move(&self) -> Option<Arc<Move>> {
         match self.bridge() {
             Some(row) => row.board.state.clone().filter(|_| !row.board.is_restored),
-            None => compat::value(self.key_of_bridge()?),
+            None => stored::value(self.key_of_bridge()?),
+        }
+    }
+
+    /// Whether the bridge has blocked a key in Consul.
+    #[must_use]
+    pub fn is_claimed(&self, key: &str) -> bool {
+        match self.bridge() {
+            Some(row) => row.claims.contains(key),
+            None => self.claims_in_keys().any(|claim| claim == key),
         }
     }
 
@@ -73,8 +83,7 @@ impl Registry {
 
     fn allows_bridge(&self, command: &BridgeCommand) -> bool {
         let has = |session: &str| self.session(session).is_some();
-        // Without the row, only `Open` is possible, and only once a bridge of the earlier release
-        // has stopped using the keys.
+        // Without the row, only `Open` is possible, and only once no bridge uses the keys.
         let Some(BridgeRow { board, .. }) = self.bridge() else {
             return matches!(command, BridgeCommand::Open { force }
                 if *force || self.board_in_keys().active.is_none());
@@ -138,8 +147,7 @@ impl Registry {
         };
         let mut row = match self.bridge() {
             Some(row) => row.clone(),
-            // Without the row, a server of an earlier release may apply this restore too, and must
-            // reach the same state.
+            // Stored logs have restores that left a move in its keys, because there was no row.
             None if present.bridge.is_some() && self.kv_get(STATE).is_some() => {
                 self.take_move_from_keys(&mut change)
             }

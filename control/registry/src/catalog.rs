@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use callboard_proto::check::CheckOwner;
 use callboard_proto::condition::Condition;
-use callboard_proto::legacy_text::condition_of_check;
 use callboard_proto::text::Text;
+use callboard_proto::text_facts::condition_of_check;
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
 };

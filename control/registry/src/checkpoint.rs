@@ -1,8 +1,8 @@
 //! A whole registry as bytes, and back.
 //!
 //! The bytes depend on the state only: two replicas at the same index write the same bytes. Only
-//! rows are written; indexes over them are rebuilt. The history and the details of rows follow in
-//! any format, where earlier releases ignore them.
+//! rows are written; indexes over them are rebuilt. The history and the details of rows follow
+//! them. Only the newest format is written; `stored` lists the parts that the others lack.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -17,43 +17,24 @@ use imbl::OrdMap;
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::command::{
-    ACME_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, Hidden, QueryBody, RELEASE_COMMANDS,
-    REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
-};
+use crate::command::{Hidden, QueryBody, value_bytes};
 use crate::decoder::Decoder;
 use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::size::key_size;
 use crate::state::Registry;
+use crate::stored::checkpoint_parts::{OLDEST_FORMAT, Part};
 use crate::table::{
     AclRows, AclTables, AcmeRow, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows,
     CoordinateTable, DecisionRow, KvKey, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow,
     SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
-/// The first byte: the format of the rest, [`CheckpointV1`].
-const FORMAT: u8 = 6;
-/// [`FORMAT`] followed by readable secrets: pairs of accessor and secret. Without such secrets,
-/// every release can read the state.
-const FORMAT_WITH_SECRETS: u8 = 7;
-/// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are
-/// decisions.
-const FORMAT_WITH_DECISIONS: u8 = 8;
-/// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there
-/// is one.
-const FORMAT_WITH_PRIMARY: u8 = 9;
-/// [`FORMAT_WITH_PRIMARY`] followed by the facts of the federation. Written only if there are some.
-const FORMAT_WITH_FACTS: u8 = 10;
-/// [`FORMAT_WITH_FACTS`] followed by the releases of services. Written only if there are some.
-const FORMAT_WITH_RELEASES: u8 = 11;
-/// [`FORMAT_WITH_RELEASES`] followed by the row of a move from Consul. Written only if there is one.
-const FORMAT_WITH_BRIDGE: u8 = 12;
-/// [`FORMAT_WITH_BRIDGE`] followed by what edges share for ACME. Written only if there is some.
-const FORMAT_WITH_ACME: u8 = 13;
+/// The first byte: the format of the rest, which is [`CommonRows`] and each [`Part`].
+const FORMAT: u8 = 13;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 /// In place of the index after which short-lived keys are forgotten. Something must stand there,
-/// or earlier releases would read the appendix as that index.
+/// because the appendix follows.
 const FORGETS_NOTHING: Index = Index(u64::MAX);
 
 type Keys = OrdMap<KvKey, Arc<KvEntry>>;
@@ -66,8 +47,7 @@ pub enum CheckpointError {
     Io(#[from] std::io::Error),
     /// Another version wrote it.
     #[error(
-        "checkpoint format {0} is unknown; this version reads formats {FORMAT} to \
-         {FORMAT_WITH_ACME}"
+        "checkpoint format {0} is unknown; this version reads formats {OLDEST_FORMAT} to {FORMAT}"
     )]
     Format(u8),
     /// The bytes are damaged.
@@ -78,10 +58,10 @@ pub enum CheckpointError {
     Inconsistent(String),
 }
 
-/// The rows of a registry in the released format. Postcard writes fields in their order without
+/// The rows that every format has. Postcard writes fields in their order without
 /// names, so their order and types are part of the format.
 #[derive(Serialize)]
-struct CheckpointV1 {
+struct CommonRows {
     index: Index,
     table_indexes: TableIndexes,
     nodes: Vec<Arc<Node>>,
@@ -203,14 +183,14 @@ fn read_staged(
     Ok(Some(staged))
 }
 
-impl CheckpointV1 {
+impl CommonRows {
     /// Reads the fields in the order of their declaration.
     fn read(
         from: &mut Decoder<'_>,
         present: &Registry,
         keys: KeyReader,
-    ) -> Result<CheckpointV1, CheckpointError> {
-        Ok(CheckpointV1 {
+    ) -> Result<CommonRows, CheckpointError> {
+        Ok(CommonRows {
             index: from.value()??,
             table_indexes: from.value()??,
             nodes: from.value()??,
@@ -237,8 +217,8 @@ impl CheckpointV1 {
 
     /// Collects the rows of a registry for the part that all checkpoint formats share. Lookup
     /// tables that can be rebuilt from the rows are left out.
-    fn of(registry: &Registry) -> CheckpointV1 {
-        CheckpointV1 {
+    fn of(registry: &Registry) -> CommonRows {
+        CommonRows {
             index: registry.index,
             table_indexes: registry.table_indexes,
             nodes: registry.nodes.values().cloned().collect(),
@@ -379,27 +359,6 @@ impl HasRows for Registry {
 }
 
 impl Registry {
-    /// The oldest format that has room for this state, so that earlier releases can read it.
-    fn oldest_sufficient_format(&self) -> u8 {
-        if self.has_acme() {
-            FORMAT_WITH_ACME
-        } else if self.bridge.is_some() {
-            FORMAT_WITH_BRIDGE
-        } else if !self.releases.rows.is_empty() {
-            FORMAT_WITH_RELEASES
-        } else if self.federation.is_on() {
-            FORMAT_WITH_FACTS
-        } else if self.primary.is_some() {
-            FORMAT_WITH_PRIMARY
-        } else if !self.decisions.is_empty() {
-            FORMAT_WITH_DECISIONS
-        } else if !self.acl.secrets.is_empty() {
-            FORMAT_WITH_SECRETS
-        } else {
-            FORMAT
-        }
-    }
-
     /// Writes the whole registry.
     ///
     /// # Errors
@@ -413,40 +372,26 @@ impl Registry {
         Ok(to.write_all(&details)?)
     }
 
-    /// Writes the state that all servers agree on. Their histories and the details of their rows
-    /// differ in what was written while one ran an earlier release.
+    /// Writes the state that all servers agree on, and compare by its hash. A stored history and
+    /// the stored details of rows may differ between servers.
     ///
     /// # Errors
     /// When writing fails.
     pub fn write_agreed_state(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
-        let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
-        let format = self.oldest_sufficient_format();
-        to.write_all(&[format])?;
-        postcard::to_io(&CheckpointV1::of(self), &mut to)?;
+        to.write_all(&[FORMAT])?;
+        postcard::to_io(&CommonRows::of(self), &mut to)?;
 
-        // Each format appends one part to the format before it.
-        if format >= FORMAT_WITH_SECRETS {
-            postcard::to_io(&secrets, &mut to)?;
-        }
-        if format >= FORMAT_WITH_DECISIONS {
-            postcard::to_io(&self.decisions().collect::<Vec<_>>(), &mut to)?;
-        }
-        if format >= FORMAT_WITH_PRIMARY {
-            postcard::to_io(&self.primary, &mut to)?;
-        }
-        if format >= FORMAT_WITH_FACTS {
-            postcard::to_io(&self.federation, &mut to)?;
-        }
-        if format >= FORMAT_WITH_RELEASES {
-            let releases: Vec<_> = self.releases.rows.values().flatten().collect();
-            postcard::to_io(&releases, &mut to)?;
-        }
-        if format >= FORMAT_WITH_BRIDGE {
-            postcard::to_io(&self.bridge, &mut to)?;
-        }
-        if format >= FORMAT_WITH_ACME {
-            postcard::to_io(&self.acme.iter().collect::<Vec<_>>(), &mut to)?;
-        }
+        // In the order of `Part`.
+        let parts = (
+            Vec::from_iter(&self.acl.secrets),
+            Vec::from_iter(self.decisions()),
+            &self.primary,
+            &self.federation,
+            Vec::from_iter(self.releases.rows.values().flatten()),
+            &self.bridge,
+            Vec::from_iter(&self.acme),
+        );
+        postcard::to_io(&parts, &mut to)?;
         Ok(())
     }
 
@@ -457,26 +402,9 @@ impl Registry {
             postcard::to_io(&row, &mut to)?;
         }
 
-        // Release 0.3.1 stops reading before this.
         let forgets_after = self.history.forgets_after.unwrap_or(FORGETS_NOTHING);
         postcard::to_io(&forgets_after, &mut to)?;
         Ok(())
-    }
-
-    /// The number of the commands whose effects a written state contains; members that do not read
-    /// them cannot read it.
-    #[must_use]
-    pub fn commands_in(state: &[u8]) -> u32 {
-        match state.first() {
-            Some(&FORMAT_WITH_ACME) => ACME_COMMANDS,
-            Some(&FORMAT_WITH_BRIDGE) => BRIDGE_COMMANDS,
-            Some(&FORMAT_WITH_RELEASES) => RELEASE_COMMANDS,
-            Some(&FORMAT_WITH_FACTS) => RISING_INDEX_COMMANDS,
-            Some(&FORMAT_WITH_PRIMARY) => REPLICATION_COMMANDS,
-            Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
-            Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
-            _ => 0,
-        }
     }
 
     /// Whether a written state has the node of a bridge, and so may hold a move from Consul. Reads
@@ -521,18 +449,17 @@ impl Registry {
         let mut from = Decoder::new(from);
         // Each read can fail in two ways, hence `??`: by an I/O error, or by malformed bytes.
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_ACME).contains(&format) {
+        if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
 
-        let rows = CheckpointV1::read(&mut from, self, keys)?;
-        // Each format appends one part to the format before it; see `write_to`.
-        let secrets: Vec<(Text, Hidden)> = if format >= FORMAT_WITH_SECRETS {
+        let rows = CommonRows::read(&mut from, self, keys)?;
+        let secrets: Vec<(Text, Hidden)> = if Part::Secrets.is_in(format) {
             from.value()??
         } else {
             Vec::new()
         };
-        let decisions: Vec<Arc<DecisionRow>> = if format >= FORMAT_WITH_DECISIONS {
+        let decisions: Vec<Arc<DecisionRow>> = if Part::Decisions.is_in(format) {
             from.value()??
         } else {
             Vec::new()
@@ -544,19 +471,19 @@ impl Registry {
         registry.acl.secrets = secrets.into_iter().collect();
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
 
-        if format >= FORMAT_WITH_PRIMARY {
+        if Part::Primary.is_in(format) {
             registry.primary = from.value()??;
         }
-        if format >= FORMAT_WITH_FACTS {
+        if Part::Facts.is_in(format) {
             registry.federation = from.value()??;
         }
-        if format >= FORMAT_WITH_RELEASES {
+        if Part::Releases.is_in(format) {
             registry.restore_releases(from.value()??);
         }
-        if format >= FORMAT_WITH_BRIDGE {
+        if Part::Bridge.is_in(format) {
             registry.bridge = from.value()??;
         }
-        if format >= FORMAT_WITH_ACME {
+        if Part::Acme.is_in(format) {
             let rows: Vec<(Text, AcmeRow)> = from.value()??;
             registry.acme = rows.into_iter().collect();
         }

@@ -23,9 +23,8 @@ use crate::table::{
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Excerpt {
     nodes: Vec<Arc<Node>>,
-    /// With the folded name of the node, which the row does not contain. As they were registered:
-    /// an agent that does not know `decisions` would register an instance with other weights
-    /// again and again.
+    /// With the folded name of the node, which the row does not contain. As they were registered,
+    /// which is what an agent compares its own state with.
     instances: Vec<(NodeName, Arc<InstanceRow>)>,
     checks: Vec<Arc<CheckRow>>,
     coordinates: Vec<Arc<NodeCoordinate>>,
@@ -37,7 +36,7 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Encodes the excerpt for a client agent of any release.
+    /// Encodes the excerpt for a client agent.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("rows are plain data and always encode");
@@ -45,15 +44,12 @@ impl Excerpt {
         bytes
     }
 
-    /// Decodes the excerpt of a server of any release.
+    /// Decodes the excerpt of a server.
     ///
     /// # Errors
     /// If the bytes are not an excerpt.
-    pub fn decode(mut bytes: Vec<u8>) -> postcard::Result<Excerpt> {
-        // Appends an empty list of decisions for servers that send none; it is ignored if the
-        // server sent one.
-        bytes.push(0);
-        let (mut excerpt, rest) = postcard::take_from_bytes::<Excerpt>(&bytes)?;
+    pub fn decode(bytes: &[u8]) -> postcard::Result<Excerpt> {
+        let (mut excerpt, rest) = postcard::take_from_bytes::<Excerpt>(bytes)?;
         excerpt.read_details(rest);
         Ok(excerpt)
     }

@@ -72,8 +72,7 @@ impl Registry {
     /// denies. [`Self::record_facts`] afterwards records those that have changed, as *facts* for
     /// linked datacenters.
     pub(crate) fn facts_at_stake(&self, command: &Command) -> Vec<(FactKey, bool)> {
-        // A datacenter that was never linked records no facts, because it may have servers of an
-        // earlier version of Callboard, which cannot read them.
+        // A datacenter that was never linked has no use for facts.
         if !self.federation.is_on() {
             return Vec::new();
         }

@@ -124,26 +124,6 @@ impl Registry {
         rows
     }
 
-    /// The global entries for a datacenter that cannot read releases. It gets their rules as config
-    /// entries, so that its callers still follow them.
-    #[must_use]
-    pub fn global_rows_without_releases(&self) -> BTreeMap<GlobalKey, GlobalRow> {
-        let mut rows = self.global_rows();
-        rows.retain(|key, _| !matches!(key, GlobalKey::Release(_)));
-
-        // That datacenter would refuse all entries if some contradicted each other.
-        if self.releases.rules.is_empty() || self.config_with_releases().check().is_err() {
-            return rows;
-        }
-        for ((kind, name), row) in &self.releases.rules {
-            rows.insert(
-                GlobalKey::Config(*kind, name.clone()),
-                GlobalRow::Config(row.body.clone()),
-            );
-        }
-        rows
-    }
-
     pub(crate) fn replicate(&mut self, command: Replicate, change: &mut Change<'_>) -> Outcome {
         if self.primary != command.seen
             || self

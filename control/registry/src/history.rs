@@ -1,6 +1,6 @@
 //! Records and reads the versions of keys and config entries.
 //!
-//! A write without a note, such as that of an earlier release, is not recorded. Its result counts
+//! A write without a note is not recorded. Its result counts
 //! as a version without an author, so that the value before the first recorded write can be
 //! restored.
 

@@ -31,7 +31,7 @@
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
 //! | `release`, `bridge` | guarded releases of services; a move from Consul |
 //! | `acme` | what edges share to get certificates |
-//! | `compat` | a move as an earlier release has stored it |
+//! | `stored` | what earlier releases have stored |
 //! | `global`, `federation`, [`service_copy`] | what datacenters share |
 //! | `excerpt`, `excerpt_changes` | the rows that a client agent gets |
 //! | `checkpoint`, [`snapshot`], `restore` | the whole state as bytes, as an archive, and back |
@@ -55,7 +55,6 @@ mod bridge;
 mod catalog;
 mod checkpoint;
 mod command;
-mod compat;
 mod config_entry;
 mod connect;
 mod coordinate;
@@ -83,6 +82,7 @@ mod size;
 mod slot;
 pub mod snapshot;
 mod state;
+mod stored;
 mod table;
 mod topic;
 mod topic_index;
@@ -94,15 +94,14 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ACME_COMMANDS, ADDRESS_COMMANDS, AclCommand, AclRefusal, AcmeCommand, Author, AutopilotCommand,
-    AutopilotSettings, BRIDGE_COMMANDS, BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command,
-    CommercialSettings, ConnectCommand, DECISION_COMMANDS, Decision, DecisionCommand, DecisionVerb,
-    Fact, FactKey, Federate, Figures, GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition,
-    KvVerb, LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
-    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody,
-    QueryCommand, RELEASE_COMMANDS, REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS,
-    ROOTS_MAX, Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb,
-    SECRET_COMMANDS, Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
+    AclCommand, AclRefusal, AcmeCommand, Author, AutopilotCommand, AutopilotSettings,
+    BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command, CommercialSettings, ConnectCommand,
+    Decision, DecisionCommand, DecisionVerb, Fact, FactKey, Federate, Figures, GlobalKey,
+    GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, LedgerEntry, LedgerPage, MeshWrite,
+    Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Note, OLDEST_COMMANDS,
+    Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX,
+    Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb, Subject,
+    Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, commands_needed, entry_beginning,
     known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
@@ -118,6 +117,7 @@ pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
+pub use stored::OLDEST_PEER;
 pub use table::{
     AcmeRow, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
     QueryRow, ServiceRow, Spool, StoredPiece, Version,

@@ -4,7 +4,7 @@
 //! 240.0.0.0/4, which is reserved (RFC 1112, section 4), and keeps it while it has mesh instances.
 //!
 //! That holds for writes in `Command::KeepAddresses`. A plain command that replaces the only mesh
-//! instance assigns the lowest free address again, because stored logs and members of release 0.3.0
+//! instance assigns the lowest free address again, because stored logs
 //! must reach the same state.
 
 use std::net::Ipv4Addr;

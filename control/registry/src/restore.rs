@@ -10,9 +10,7 @@ use std::sync::Arc;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 
-use crate::command::{
-    ADDRESS_COMMANDS, Outcome, RESTORE_MAX, RESTORE_RELEASED_MAX, Refusal, RestoreCommand,
-};
+use crate::command::{Outcome, RESTORE_MAX, Refusal, RestoreCommand};
 use crate::state::Registry;
 use crate::table::{RecentKeys, Staged, TableIndexes};
 use crate::topic::ChangedTopics;
@@ -20,7 +18,7 @@ use crate::topic::ChangedTopics;
 /// Which of the commands that finish a restore is applied; see [`RestoreCommand`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Finish {
-    /// The state keeps its own indexes, as in the logs of earlier releases.
+    /// The state keeps its own indexes, as stored logs may ask.
     AsSaved,
     /// Its indexes rise above the present ones, and revocations stay in effect.
     Above,
@@ -45,17 +43,6 @@ impl Registry {
         self.staged
             .as_ref()
             .map(|staged| (staged.id.clone(), staged.length))
-    }
-
-    /// The number of the commands that members must read to restore a state with these first bytes
-    /// and this size.
-    #[must_use]
-    pub fn commands_to_restore(beginning: &[u8], size: u64) -> u32 {
-        Registry::commands_in(beginning).max(if size > RESTORE_RELEASED_MAX {
-            ADDRESS_COMMANDS
-        } else {
-            0
-        })
     }
 
     /// Raises the indexes of this restored state above those of `present`, the state that it

@@ -75,49 +75,12 @@ pub enum SnapshotError {
     State(#[from] CheckpointError),
 }
 
-/// Writes a state as an archive, without the pieces of an unfinished restore. Equal states give
-/// equal bytes.
+/// Writes a state as an archive: a gzipped tar of the metadata, the state and their checksums.
+/// Equal states give equal bytes.
 ///
 /// # Errors
 /// When writing fails.
 pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
-    write_with(registry, version, to, serde_json::to_vec)
-}
-
-/// As [`write()`], for `consul snapshot`. It needs a number as `Version`, where earlier releases
-/// need a string.
-///
-/// # Errors
-/// When writing fails.
-pub fn write_for_consul(
-    registry: &Registry,
-    version: &str,
-    to: &mut dyn Write,
-) -> Result<(), SnapshotError> {
-    write_with(registry, version, to, |meta| {
-        let mut meta = serde_json::to_value(meta)?;
-        meta[API_VERSION] = std::mem::replace(&mut meta["Version"], 1.into());
-        serde_json::to_vec(&meta)
-    })
-}
-
-/// Parses `meta.json` in either form.
-fn parse_meta(bytes: &[u8]) -> serde_json::Result<SnapshotMeta> {
-    let mut meta: serde_json::Map<_, _> = serde_json::from_slice(bytes)?;
-    if let Some(version) = meta.remove(API_VERSION) {
-        meta.insert("Version".to_owned(), version);
-    }
-    serde_json::from_value(meta.into())
-}
-
-/// Writes an archive: a gzipped tar of the metadata, the state and their checksums. `encode`
-/// chooses the form of the metadata.
-fn write_with(
-    registry: &Registry,
-    version: &str,
-    to: &mut dyn Write,
-    encode: fn(&SnapshotMeta) -> serde_json::Result<Vec<u8>>,
-) -> Result<(), SnapshotError> {
     // The pieces of an unfinished restore are no part of a backup.
     let registry = Registry {
         staged: None,
@@ -138,7 +101,7 @@ fn write_with(
         format,
         version: version.to_owned(),
     };
-    let meta = encode(&meta)?;
+    let meta = encode_meta(&meta)?;
 
     let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     tar.append(&header(META, meta.len() as u64)?, meta.as_slice())?;
@@ -165,6 +128,22 @@ fn write_with(
     );
     tar.append(&header(SUMS, sums.len() as u64)?, sums.as_bytes())?;
     Ok(tar.into_inner()?.finish()?.flush()?)
+}
+
+/// Consul's command and Go library verify the archive, and need a number as `Version`.
+fn encode_meta(meta: &SnapshotMeta) -> serde_json::Result<Vec<u8>> {
+    let mut meta = serde_json::to_value(meta)?;
+    meta[API_VERSION] = std::mem::replace(&mut meta["Version"], 1.into());
+    serde_json::to_vec(&meta)
+}
+
+/// A stored snapshot may have the API version as its `Version`.
+fn parse_meta(bytes: &[u8]) -> serde_json::Result<SnapshotMeta> {
+    let mut meta: serde_json::Map<_, _> = serde_json::from_slice(bytes)?;
+    if let Some(version) = meta.remove(API_VERSION) {
+        meta.insert("Version".to_owned(), version);
+    }
+    serde_json::from_value(meta.into())
 }
 
 /// Reads a snapshot archive, verifies its checksums and returns its metadata. `take_state` gets the

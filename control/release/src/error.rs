@@ -12,12 +12,6 @@ pub enum Error {
     /// The rules, the instances or the state of the release forbid it.
     #[error("{0}")]
     Conflict(String),
-    /// A server of an earlier release could not store it.
-    #[error(
-        "a server or read replica is not known to store releases in this form; upgrade all of \
-         them first"
-    )]
-    NeedsUpgrade,
     /// The write may or may not have taken effect.
     #[error(transparent)]
     Cluster(#[from] callboard_cluster::Error),

@@ -12,15 +12,13 @@ use callboard_proto::api::traffic::{ComparedService, TrafficSummary};
 use callboard_registry::{Author, Command, Registry, ReleaseCommand};
 use tracing::{info, warn};
 
-use crate::compat;
 use crate::course::{Next, next};
 use crate::error::Error;
 use crate::release::{Release, ReleaseState, following};
 use crate::request::{Action, act, completed};
+use crate::stored;
 use crate::watch::{Watches, now_ms};
 
-/// How long a request waits to learn that all servers can store releases.
-const UPGRADE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the record of releases outlasts the last decision, if the service has no instances.
 const RECORD_KEPT_MS: u64 = 24 * 3600 * 1000;
 
@@ -49,7 +47,7 @@ impl Releases {
         let registry = self.cluster.registry();
         let in_effect = registry.releases().filter(|release| release.in_effect);
         let mut names: BTreeSet<_> = in_effect.map(|release| release.service.folded()).collect();
-        names.extend(compat::in_resolvers(&registry).map(|release| release.service.folded()));
+        names.extend(stored::in_resolvers(&registry).map(|release| release.service.folded()));
         names.iter().map(ToString::to_string).collect()
     }
 
@@ -72,7 +70,7 @@ impl Releases {
     #[must_use]
     pub fn report(&self, service: &str, id: Option<u64>) -> Option<ReleaseReport> {
         let registry = self.cluster.registry();
-        let releases = compat::releases_of(&registry, service);
+        let releases = stored::releases_of(&registry, service);
         let release = releases
             .iter()
             .rfind(|release| id.is_none_or(|id| release.id == id))?;
@@ -93,10 +91,6 @@ impl Releases {
         id: Option<u64>,
         action: Action,
     ) -> Result<Option<u64>, Error> {
-        if !self.cluster.reads_releases(UPGRADE_CHECK_TIMEOUT).await {
-            return Err(Error::NeedsUpgrade);
-        }
-
         // The lock keeps the leader's own decisions from coming between this read and its write.
         let _deciding = self.deciding.lock().await;
         // A new leader may still be applying the writes of its predecessor.
@@ -105,7 +99,7 @@ impl Releases {
             .cluster
             .term()
             .ok_or(callboard_cluster::Error::NoLeader)?;
-        let registry = self.upgraded(&term, service).await?;
+        let registry = self.with_rows(&term, service).await?;
         let Some(release) = act(&registry, service, id, action)? else {
             return Ok(None);
         };
@@ -127,11 +121,8 @@ impl Releases {
         service: &str,
         traffic: &TrafficTable,
     ) -> Result<Option<String>, Error> {
-        if !self.cluster.reads_releases(Duration::ZERO).await {
-            return Ok(None);
-        }
         let _deciding = self.deciding.lock().await;
-        let registry = self.upgraded(term, service).await?;
+        let registry = self.with_rows(term, service).await?;
         let Some(release) = registry.release(service) else {
             return Ok(None);
         };
@@ -199,9 +190,9 @@ impl Releases {
     }
 
     /// Returns the leader's registry, in which the resolver of the service holds no release.
-    async fn upgraded(&self, term: &LeaderTerm, service: &str) -> Result<Arc<Registry>, Error> {
+    async fn with_rows(&self, term: &LeaderTerm, service: &str) -> Result<Arc<Registry>, Error> {
         let registry = self.cluster.query(Consistency::Leader).await?.registry;
-        let Some(commands) = compat::commands(&registry, service) else {
+        let Some(commands) = stored::commands(&registry, service) else {
             return Ok(registry);
         };
 

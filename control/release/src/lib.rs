@@ -29,7 +29,6 @@
 
 mod begin;
 mod changed_routes;
-mod compat;
 mod course;
 mod crashes;
 mod error;
@@ -51,6 +50,7 @@ mod request;
 mod simulation_tests;
 #[cfg(test)]
 mod steering_tests;
+mod stored;
 mod summary;
 #[cfg(test)]
 mod testing;

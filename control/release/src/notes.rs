@@ -14,11 +14,6 @@ pub(crate) fn notes(registry: &Registry, release: &Release, fleet: &Fleet) -> Ve
     if !release.in_effect {
         return notes;
     }
-    // A release without a row is still stored in config entries, as an earlier build kept it.
-    if registry.release(service).is_none() {
-        notes.push("It stands still, unguarded, until all servers are upgraded.".to_owned());
-        return notes;
-    }
 
     if release.percent == 0 && fleet.others == 0 && fleet.new.usable > 0 {
         notes.push("The service has no other instance, so the new ones get the calls.".to_owned());

@@ -8,7 +8,6 @@ use callboard_common::responses::release::{
 use callboard_proto::rfc3339;
 use callboard_registry::{Decision, Figures, Registry, Tally};
 
-use crate::compat;
 use crate::course::{Next, figures, next};
 use crate::fleet::Group;
 use crate::judge::{Judgment, judge};
@@ -16,6 +15,7 @@ use crate::notes::notes;
 use crate::pace::{estimate, least_time};
 use crate::plan::deadline;
 use crate::release::{Release, ReleaseState};
+use crate::stored;
 use crate::watch::ReleaseWatch;
 
 /// Describes a release for an operator: its state, what it waits for, and the calls and
@@ -112,7 +112,7 @@ fn version_figures(group: &Group, tally: Tally) -> VersionFigures {
 
 fn earlier(registry: &Registry, release: &Release) -> Vec<ReleaseDecision> {
     let mut earlier = Vec::new();
-    let rows = compat::releases_of(registry, release.service.as_str());
+    let rows = stored::releases_of(registry, release.service.as_str());
     for row in rows.iter().filter(|row| row.id <= release.id) {
         let last = (row.id < release.id).then(|| row.decision());
         let decisions = row.earlier.iter().cloned().chain(last);
@@ -139,14 +139,6 @@ fn notes_on_callers(release: &Release, watched: &ReleaseWatch) -> Vec<String> {
         return notes;
     }
 
-    let earlier: Vec<_> = watched.earlier_callers.iter().cloned().collect();
-    if !earlier.is_empty() {
-        notes.push(format!(
-            "These callers have an earlier SDK or sidecar, which respects holding back and aborts, \
-             but not the percentages: {}.",
-            earlier.join(", ")
-        ));
-    }
     let refused = &watched.evidence.refused_reporters;
     if !refused.is_empty() && release.state.is_guarded() {
         notes.push(format!(

@@ -5,13 +5,13 @@ use std::time::Duration;
 use callboard_proto::CheckStatus;
 use callboard_proto::config_entry::EntryKind;
 use callboard_registry::{Author, Command, Outcome};
-use callboard_registry::{ChangedTopics, GlobalKey, PrimaryRow, Registry, Replicate};
+use callboard_registry::{ChangedTopics, PrimaryRow, Registry, Replicate};
 use serde_json::{Value, json};
 
-use crate::compat;
 use crate::plan::ReleasePlan;
 use crate::release::ReleaseState::{Aborted, Held, Prepared, Promoted, Running};
 use crate::request::{Action, act};
+use crate::stored;
 use crate::testing::{Web, configuration, plan, registration, start};
 
 /// With version 2 at 10 %.
@@ -221,23 +221,17 @@ fn a_write_that_is_based_on_an_outdated_row_changes_nothing() {
 fn another_datacenter_steers_its_own_instances() {
     let mut primary = running();
     primary.act(Action::Abort).unwrap();
-    let key = GlobalKey::Release(crate::testing::name());
-    for (rows, serving) in [
-        (primary.0.global_rows(), "1"),
-        (primary.0.global_rows_without_releases(), "1 2"),
-    ] {
-        let mut secondary = Web::with(&["1", "2"]);
-        let reads_releases = rows.contains_key(&key);
-        secondary.apply(Command::Replicate(Box::new(Replicate {
-            seen: None,
-            primary: PrimaryRow::default(),
-            removed: Vec::new(),
-            changed: rows.into_values().collect(),
-        })));
-        assert_eq!(secondary.serving().join(" "), serving);
-        assert_eq!(secondary.share_of("1"), 100);
-        assert_eq!(stored(&secondary.0).is_empty(), reads_releases);
-    }
+
+    let mut secondary = Web::with(&["1", "2"]);
+    secondary.apply(Command::Replicate(Box::new(Replicate {
+        seen: None,
+        primary: PrimaryRow::default(),
+        removed: Vec::new(),
+        changed: primary.0.global_rows().into_values().collect(),
+    })));
+    assert_eq!(secondary.serving(), ["1"]);
+    assert_eq!(secondary.share_of("1"), 100);
+    assert!(stored(&secondary.0).is_empty());
 }
 
 #[test]
@@ -266,13 +260,13 @@ fn a_release_in_a_resolver_moves_into_a_row() {
         let splits = json!({"Splits": [{"Weight": 100, "ServiceSubset": "release-old"}]});
         web.apply(configuration("splitter", splits));
 
-        for command in compat::commands(&web.0, "web").unwrap() {
+        for command in stored::commands(&web.0, "web").unwrap() {
             web.apply(command);
         }
         assert_eq!(stored(&web.0), before);
         assert_eq!((web.release().id, web.release().state), (7, state));
         assert!(web.share_of("2").abs_diff(percent) <= 1);
-        assert!(compat::commands(&web.0, "web").is_none());
+        assert!(stored::commands(&web.0, "web").is_none());
     }
 }
 
@@ -300,8 +294,8 @@ fn the_decisions_in_the_history_of_a_resolver_move_with_their_times() {
         web.apply(configuration("resolver", resolver).by(Some(author.into())));
     }
 
-    let unmoved = compat::releases_of(&web.0, "web");
-    for command in compat::commands(&web.0, "web").unwrap() {
+    let unmoved = stored::releases_of(&web.0, "web");
+    for command in stored::commands(&web.0, "web").unwrap() {
         web.apply(command);
     }
     assert_eq!(web.0.releases_of("web"), unmoved);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_proto::api::traffic::{EndpointCalls, FailureCount, OVERDUE_MS, RouteCalls};
 use callboard_proto::good_calls::{Histogram, Share, USUAL_CALLS};
-use callboard_proto::legacy_text::CallStatus;
+use callboard_proto::text_facts::CallStatus;
 
 use crate::evidence::{BadCalls, Calls, Evidence, RouteHistory, Side, Times};
 
@@ -62,7 +62,7 @@ pub(crate) fn side(row: &EndpointCalls, routes: &[RouteCalls]) -> Side {
     let failed = row.errors.saturating_add(row.unanswered) as f64;
     let mut bad: Vec<_> = row.bad_calls.iter().map(named).collect();
 
-    // A full summary leaves rows out, and earlier releases send none, or none for redirects.
+    // A full summary leaves rows out.
     let listed: f64 = bad.iter().map(|row| row.calls).sum();
     let unlisted_failed = (failed - listed).max(0.0);
     let unlisted_doubtful = row.bad.unwrap_or(0) as f64 - listed - unlisted_failed;
@@ -115,7 +115,7 @@ fn successes(
         by_route.insert(times.route.clone(), histogram);
     }
 
-    // Earlier releases report no routes of an instance, so it gets its part of each.
+    // An instance whose routes are not reported gets its part of each.
     if row.routes.is_empty() {
         let all: f64 = routes.iter().map(|it| it.good() as f64).sum();
         let parts = routes

@@ -525,8 +525,6 @@ fn servers_are_believed_unless_their_callers_report_the_same_calls() {
             trial.wait(5);
         }
         assert_eq!(trial.state().0, expected);
-        let notes = trial.report().notes.concat();
-        assert_eq!(notes.contains("percentages: shop."), is_reported_twice);
     }
 }
 

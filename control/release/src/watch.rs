@@ -3,7 +3,7 @@
 //!
 //! The evidence is only in memory. A new leader collects it again, so the present step starts over.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use callboard_diagnosis::traffic::{Flow, RefusedReporter};
@@ -25,8 +25,6 @@ use crate::summary;
 
 /// How long the report of a caller that does not mark its requests keeps out those of servers.
 const UNMARKED: Duration = WINDOW.saturating_mul(3);
-/// The number of callers of earlier releases that are named.
-const NAMED_CALLERS: usize = 8;
 
 /// The releases in effect, by the lower-case name of their service.
 #[derive(Default)]
@@ -38,8 +36,6 @@ pub(crate) struct ReleaseWatch {
     pub(crate) fleet: Fleet,
     pub(crate) evidence: Evidence,
     pub(crate) neighbors: Neighbors,
-    /// The callers that do not follow the percentages.
-    pub(crate) earlier_callers: BTreeSet<String>,
     /// The callers whose calls the servers report too, each with the time of its last summary.
     unmarked: HashMap<String, Instant>,
 }
@@ -57,7 +53,6 @@ impl Watches {
             .remove(&key)
             .filter(|it| it.release.id == release.id)
         {
-            fresh.earlier_callers = last.earlier_callers;
             fresh.unmarked = last.unmarked;
             // The evidence starts afresh when the release begins or ceases to be judged, so that
             // one that is resumed after a failure gets a new chance.
@@ -212,7 +207,7 @@ impl Watches {
 impl ReleaseWatch {
     /// A release without evidence.
     pub(crate) fn new(registry: &Registry, release: &Release, now: Instant) -> Self {
-        // The start of a release that an earlier server has stored is not known.
+        // A stored release may lack the time of its start.
         let age = match release.started_ms {
             0 => Duration::ZERO,
             started_ms => Duration::from_millis(now_ms().saturating_sub(started_ms)),
@@ -226,7 +221,6 @@ impl ReleaseWatch {
                 ..Evidence::new(release.percent, now)
             },
             neighbors: Neighbors::new(now),
-            earlier_callers: BTreeSet::new(),
             unmarked: HashMap::new(),
         }
     }
@@ -244,9 +238,6 @@ impl ReleaseWatch {
     }
 
     fn note_caller(&mut self, summary: &TrafficSummary, calls: &ServiceCalls, now: Instant) {
-        if !summary.follows_releases && self.earlier_callers.len() < NAMED_CALLERS {
-            self.earlier_callers.insert(summary.caller.clone());
-        }
         if !calls.marked {
             self.unmarked.retain(|_, last| now < *last + UNMARKED);
             self.unmarked.insert(summary.caller.clone(), now);

@@ -1,4 +1,4 @@
-//! `data-dir`: converts or truncates the log of a stopped node.
+//! `data-dir`: truncates the log of a stopped node.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -16,55 +16,33 @@ pub(crate) struct DataDir {
 
 #[derive(Debug, Subcommand)]
 enum DataDirCommand {
-    /// Convert the log so that Callboard 0.3.0 can read it
-    Downgrade(Folder),
     /// Truncate a damaged log at the first damaged record; a single server loses those writes
     Truncate {
-        #[command(flatten)]
-        folder: Folder,
+        /// Path of the data directory
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-#[derive(Debug, Args)]
-struct Folder {
-    /// Path of the data directory
-    #[arg(value_name = "DIR")]
-    folder: PathBuf,
-}
-
 /// Runs a subcommand of `data-dir`. The node must be stopped.
 pub(crate) fn run(arguments: &DataDir) -> CommandResult {
-    let failed =
-        |error| Failure::caused_by(Kind::Failed, "Error changing the data directory", &error);
-    let outcome = match &arguments.command {
-        DataDirCommand::Downgrade(Folder { folder }) => {
-            check_owner(folder)?;
-            if offline::downgrade(folder).map_err(failed)? {
-                "Converted the log for Callboard 0.3.0"
-            } else {
-                "Nothing to convert: Callboard 0.3.0 can use this directory"
-            }
-        }
+    let DataDirCommand::Truncate { folder, consent } = &arguments.command;
+    check_owner(folder)?;
+    consent.require(&format!(
+        "Discard the log in {} from its first damage on?",
+        folder.display()
+    ))?;
 
-        DataDirCommand::Truncate {
-            folder: Folder { folder },
-            consent,
-        } => {
-            check_owner(folder)?;
-            consent.require(&format!(
-                "Discard the log in {} from its first damage on?",
-                folder.display()
-            ))?;
-            if offline::truncate(folder).map_err(failed)? {
-                "Removed the damaged part of the log"
-            } else {
-                "Found no damage in the log"
-            }
-        }
+    let had_damage = offline::truncate(folder).map_err(|error| {
+        Failure::caused_by(Kind::Failed, "Error changing the data directory", &error)
+    })?;
+    let outcome = if had_damage {
+        "Removed the damaged part of the log"
+    } else {
+        "Found no damage in the log"
     };
-
     print_line(outcome)?;
     Ok(0)
 }

@@ -14,7 +14,7 @@ use super::limits::{BODY_MAX, HEADERS_MAX};
 use super::template;
 
 /// The beginnings of ignored keys on which an installation may depend. They are warnings, not
-/// errors, because released versions start with them.
+/// errors, so that a configuration of Consul starts with them.
 const UNSUPPORTED: &[&str] = &[
     "advertise_reconnect_timeout",
     "audit",

@@ -39,7 +39,7 @@ fn takes_effect(
 
 impl AutoEncryptSettings {
     /// Decides whether this node issues certificates to client agents, or requests its own. A key
-    /// that cannot take effect is only a warning, because released versions start with it.
+    /// that cannot take effect is only a warning.
     pub(super) fn resolve(
         file: &FileConfig,
         tls: &TlsSettings,

@@ -70,8 +70,7 @@ impl ConnectSettings {
     }
 
     /// A warning if the settings keep the CA from working. The CA reads them only when the first
-    /// certificate is requested, which is too late for an operator. The node still starts, as
-    /// earlier releases did.
+    /// certificate is requested, which is too late for an operator. The node still starts.
     pub(super) fn warning(&self) -> Option<String> {
         let reason = callboard_node::connect::check(&self.ca_config.0)
             .err()

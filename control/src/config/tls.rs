@@ -52,8 +52,8 @@ pub struct TlsSettings {
     pub https: TlsInterface,
     /// Connections between control nodes.
     pub internal_rpc: TlsInterface,
-    /// The gRPC port with TLS, or what is wrong with its settings. Releases up to 0.3.0 ignored
-    /// them, so they do not keep the node from starting.
+    /// The gRPC port with TLS, or what is wrong with its settings. The node starts without that
+    /// port, because its other work does not depend on it.
     pub grpc: Result<TlsInterface, String>,
     /// Whether health checks use the CAs and the certificate of `internal_rpc`.
     pub for_checks: bool,

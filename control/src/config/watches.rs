@@ -1,7 +1,6 @@
 //! The entries of `watches`.
 //!
-//! An invalid entry is a warning, not an error: 0.3.0 ignored the entries, so a file with one must
-//! still start.
+//! An invalid entry is a warning, not an error: the other work of the node does not depend on it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

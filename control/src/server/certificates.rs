@@ -58,7 +58,7 @@ impl Certificates {
             loaded.errors.push(error);
         }
 
-        // Earlier Callboard releases ignored `ports.grpc_tls` and `enable_agent_tls_for_checks`, so
+        // The node works without `ports.grpc_tls` and `enable_agent_tls_for_checks`, so
         // a mistake in these two is only a warning and does not stop a start.
         if !config.net.grpc_tls.is_empty() {
             let load = |own| {

@@ -159,8 +159,7 @@ async fn bind_gossip(config: &Config) -> Result<(UdpSocket, TcpListener), Error>
 }
 
 /// Listens for gRPC on the addresses that are free. The node starts without the others, because
-/// configurations for releases up to 0.3.0 name ports that were not opened, and several development
-/// nodes have the same default.
+/// several development nodes have the same default.
 fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
     let mut listeners = Vec::new();
     for address in addresses {

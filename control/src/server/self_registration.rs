@@ -81,7 +81,7 @@ pub(super) async fn keep_registered(
                 .then(|| initial.due(&cluster.registry()))
                 .flatten();
             let seed = acl::seed::command(management, acl::now());
-            let seed = acl.settings().with_secret(&cluster, seed, management).await;
+            let seed = acl.settings().with_secret(&cluster, seed, management);
             is_acl_written = write_built_in_acl(term, seed).await;
         }
 

@@ -47,7 +47,7 @@ pub(crate) fn http_limits(config: &Config) -> HttpLimits {
 /// How metrics are named.
 pub(crate) fn naming(config: &Config) -> Naming {
     let telemetry = &config.telemetry;
-    // Consul uses the host name here; release 0.3.0 used the node name.
+    // Consul uses the host name here, and existing dashboards may have the node's name.
     let mut hosts = telemetry
         .host_name
         .iter()

@@ -30,8 +30,7 @@ fn file(config: &Config) -> Option<PathBuf> {
 /// stays closed. Call it before the data directory is written, because an existing log shows that
 /// the server has run before.
 ///
-/// The node starts in either case: earlier Callboard releases did not open this port, so their
-/// configurations may name one that cannot be opened.
+/// The node starts in either case, because its own datacenter does not depend on this port.
 pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     let tls = tls_settings(&config.tls.internal_rpc, None);
     let is_verified = tls.verify_outgoing && tls.verifies_server_names();

@@ -10,9 +10,9 @@ use crate::condition::Condition;
 use crate::duration::GoDuration;
 use crate::index::Index;
 use crate::json::null_as_empty;
-use crate::legacy_text;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
 use crate::text::{Tags, Text};
+use crate::text_facts;
 
 /// A check in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -113,7 +113,7 @@ impl HealthCheck {
     /// Its condition. Consul's responses have no field for that, so the texts tell it.
     #[must_use]
     pub fn condition(&self) -> Condition {
-        legacy_text::condition_of_check(self.id.as_str(), &self.notes, &self.output)
+        text_facts::condition_of_check(self.id.as_str(), &self.notes, &self.output)
     }
 
     /// Converts a row to its response format.

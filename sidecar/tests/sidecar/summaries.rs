@@ -3,9 +3,8 @@
 
 use std::net::SocketAddr;
 use std::process::Command;
-use std::time::Duration;
 
-use callboard::testing::{Fault, Registry};
+use callboard::testing::Registry;
 use callboard_proto::api::traffic::{Connections, FailureCount, ServiceCalls, TrafficSummary};
 use callboard_tests::process::Process;
 use serde_json::Value;
@@ -170,28 +169,6 @@ async fn a_pooled_connection_is_reported_at_both_ends_while_it_is_open() {
             (1, 12)
         );
         assert!(rows(&registry).iter().all(|row| !row.marked));
-    }
-}
-
-#[tokio::test]
-async fn a_leader_of_an_earlier_release_gets_the_new_fields_only_once() {
-    let registry = Registry::start();
-    let earlier_receipt = Fault::Status(200, r#"{"Stored": true, "NextMs": 5000}"#);
-    registry.fault_times("", "PUT /v1/traffic", earlier_receipt, 1);
-    let application = Instance::named("web").await;
-    registry.add("web", "web-1", application.address.port());
-    let shop = start(&registry, "--service shop --upstream web=127.0.0.1:0").await;
-
-    until(async || {
-        get(shop.port("web"), "web", "/cart").await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        !called(&registry).is_empty()
-    })
-    .await;
-
-    let second = serde_json::to_string(&summaries(&registry)[0]).unwrap();
-    for field in ["Routes", "Samples", "Marked"] {
-        assert!(!second.contains(field), "{second}");
     }
 }
 

@@ -21,6 +21,11 @@ fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() 
     let mut servers = cluster(dir.path(), 5);
     let peers = peers(&servers[..2]);
     let leader = address(&servers[0]);
+    let own = servers[0].http.get("/v1/agent/self").ok().json();
+    let forward = format!(
+        "POST /internal/write/{}",
+        text(&own["Stats"]["raft"]["term"])
+    );
     servers[1..]
         .iter()
         .for_each(|server| server.process.signal(Signal::STOP));
@@ -31,9 +36,7 @@ fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() 
         "PUT /v1/kv/lonely",
         "x",
     );
-    let _forwarded: Vec<TcpStream> = (0..40)
-        .map(|_| send(&leader, "POST /internal/propose", "\x03\0"))
-        .collect();
+    let _forwarded: Vec<TcpStream> = (0..40).map(|_| send(&leader, &forward, "\x03\0")).collect();
     wait::until_true("the lease to end", LONG, || {
         servers[0].get("/v1/status/leader") == Some(json!(""))
     });

@@ -9,3 +9,4 @@ mod disk;
 mod history;
 mod kills;
 mod ledger;
+mod power_failure;

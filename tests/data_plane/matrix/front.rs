@@ -252,7 +252,6 @@ async fn exchange(
     Ok(handshake(stream).await?.send_request(request).await?)
 }
 
-#[expect(clippy::too_many_lines, reason = "one match arm for each way to call")]
 async fn sdk(
     front: Front,
     registry: SocketAddr,

@@ -38,7 +38,7 @@ fn a_mixed_fleet_is_called_at_its_mesh_ports() {
             listed.iter().eq(ids)
         });
     };
-    // As a server of an earlier release registers.
+    // A server that is not registered as a native one.
     stage.register(
         Service::new("db")
             .id("earlier")

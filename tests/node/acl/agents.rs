@@ -2,6 +2,7 @@
 //! comes with it.
 
 use callboard_tests::http::{Connection, Reply};
+use callboard_tests::member::text;
 use callboard_tests::node::{MANAGEMENT, START_LIMIT};
 use callboard_tests::wait;
 use serde_json::{Value, json};
@@ -20,11 +21,12 @@ fn propose(world: &World, token: Option<&str>) -> Reply {
         .expect("a port")
         .parse::<u16>()
         .expect("a number");
+    let path = format!("/internal/write/{}", text(&own["Stats"]["raft"]["term"]));
     let mut connection = Connection::open(([127, 0, 0, 1], port).into()).expect("the port is open");
     let mut headers = vec![("x-callboard-agent", "c1")];
     headers.extend(token.map(|token| ("x-callboard-token", token)));
     connection
-        .request_with(&headers, "POST", "/internal/propose", ENTRY)
+        .request_with(&headers, "POST", &path, ENTRY)
         .expect("the server answers")
 }
 

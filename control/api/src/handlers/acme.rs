@@ -2,8 +2,6 @@
 //!
 //! The state has private keys, so reading it needs the right to be that edge: `service:write`.
 
-use std::time::Duration;
-
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acme::{AcmeState, StoredAcme};
 use callboard_proto::api::query::{Consistency, ReadOptions};
@@ -17,9 +15,6 @@ use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route::schema::*;
 use crate::route::{Mark, Right, Route, delete, put, query};
-
-/// How long a server that has just joined may take to state its release.
-const STATEMENT_WAIT: Duration = Duration::from_secs(2);
 
 const OF_EDGES: Body = Body::Free("only edges use it");
 const HOST: &[Parameter] = &[parameter("host", "The host name", Value::Text)];
@@ -141,11 +136,6 @@ async fn write(
 }
 
 async fn propose(call: &Call<'_>, command: AcmeCommand) -> Result<bool, Failure> {
-    let cluster = &call.api.cluster;
-    if !cluster.reads_acme(STATEMENT_WAIT).await {
-        return Err(Failure::NeedsUpgrade);
-    }
-
     let outcome = call.propose(Command::Acme(command)).await?;
     Ok(outcome == Outcome::ConditionMet(true))
 }

@@ -8,9 +8,7 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName, ServiceName};
-use callboard_registry::{
-    CheckRow, Command, DECISION_COMMANDS, DecisionCommand, DecisionRow, DecisionVerb, Outcome,
-};
+use callboard_registry::{CheckRow, Command, DecisionCommand, DecisionRow, DecisionVerb, Outcome};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -25,8 +23,6 @@ use crate::route::{Mark, Route, delete, get, put};
 
 /// How long decisions outlast the registration, unless the request says otherwise.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// How long a write waits for a server that has just joined to state what it reads.
-const STATEMENTS_MAX: Duration = Duration::from_secs(1);
 
 const SUBJECT: &[Parameter] = &[parameter(
     "instance",
@@ -162,7 +158,7 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 async fn maintain(call: &Call<'_>) -> Result<Response, Failure> {
     let (node, instance) = registered_subject(call)?;
     let check = maintenance_check(call, node.clone(), instance.clone())?;
-    // Agents of every release leave such a check alone.
+    // Agents leave such a check alone.
     let check = Box::new(CheckRow::of_application(check));
     let verb = DecisionVerb::Maintain {
         check,
@@ -237,13 +233,6 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
 }
 
 async fn write(call: &Call<'_>, command: DecisionCommand) -> Result<Response, Failure> {
-    let cluster = &call.api.cluster;
-    // Once a decision is stored, every server must read decisions anyway, so a server that is down
-    // does not block the write.
-    let is_in_use = cluster.registry().decisions().next().is_some();
-    if !is_in_use && !cluster.all_read(DECISION_COMMANDS, STATEMENTS_MAX).await {
-        return Err(Failure::NeedsUpgrade);
-    }
     let outcome = call.propose(Command::Decide(command)).await?;
     Ok(json(
         &(outcome == Outcome::ConditionMet(true)),

@@ -392,17 +392,19 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
         }
     }
 
-    // Servers of an earlier release know only the purge of all old versions, without an author.
-    let is_upgraded = call.is_upgraded().await;
     let note = match call.author()? {
-        Some(author) if is_upgraded => Note::PurgeBy {
+        Some(author) => Note::PurgeBy {
             subject,
             is_prefix,
             versions,
             author,
         },
-        _ if versions.is_empty() => Note::Purge { subject, is_prefix },
-        _ => return Err(Failure::NeedsUpgrade),
+        None if versions.is_empty() => Note::Purge { subject, is_prefix },
+        None => {
+            return Err(Failure::Conflict(
+                "the history is turned off, so only all old versions can be purged".to_owned(),
+            ));
+        }
     };
     call.api.cluster.propose(Command::of_note(note)).await?;
     Ok(json(&true, call.pretty()))

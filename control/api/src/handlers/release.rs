@@ -136,7 +136,6 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
             Error::Invalid(_) => Failure::BadRequest(error.to_string()),
             Error::NotFound(_) => Failure::NotFound(error.to_string()),
             Error::Conflict(text) => Failure::Conflict(text),
-            Error::NeedsUpgrade => Failure::NeedsUpgrade,
             Error::Cluster(error) => error.into(),
         })?;
     Ok(match method {

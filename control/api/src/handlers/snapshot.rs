@@ -3,7 +3,6 @@
 //! An archive contains every secret, so both need the permission `acl:write`.
 
 use std::io::{self, Read};
-use std::time::Duration;
 
 use callboard_cluster::{Cluster, Restore};
 use callboard_common::consul::VERSION;
@@ -12,9 +11,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_registry::snapshot::{self, SnapshotError};
-use callboard_registry::{
-    BRIDGE_COMMANDS, BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry,
-};
+use callboard_registry::{BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use tokio::runtime::Handle;
@@ -75,14 +72,8 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.view(&options).await?;
     let registry = view.registry.clone();
     let index = view.registry.index();
-    // Consul's command and Go library verify the archive, so they get the form that they expect.
-    let write = if call.is_go_client {
-        snapshot::write_for_consul
-    } else {
-        snapshot::write
-    };
     let mut response = Response::new(transfer::written_by(move |to| {
-        let written = write(&registry, VERSION, to);
+        let written = snapshot::write(&registry, VERSION, to);
         match written {
             Ok(()) => info!(%index, "saved the registry to a snapshot"),
             Err(_) => warn!(%index, "the client stopped reading a snapshot; it is incomplete"),
@@ -179,8 +170,6 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
         let state = &mut beginning.as_slice().chain(state);
 
         let mut piece = next_piece(state)?;
-        runtime.block_on(check_servers_can_read(cluster, &piece, size, has_move))?;
-
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
         restore.revives = revives;
         while !piece.0.is_empty() {
@@ -192,8 +181,8 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
 
     let read = read.and_then(|meta| {
         if has_move {
-            // An earlier version of Callboard stored a move in keys. The restore suspends such a
-            // move only if the registry has the row for moves, so `Open` creates that row first.
+            // A snapshot may have its move in keys. The restore suspends such a move only if the
+            // registry has the row for moves, so `Open` creates that row first.
             let open = Command::Bridge(BridgeCommand::Open { force: true });
             runtime.block_on(cluster.propose(open))?;
         }
@@ -219,27 +208,6 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
             Err(failure)
         }
     }
-}
-
-/// Refuses a state of `size` bytes that a server of an earlier release could not read.
-async fn check_servers_can_read(
-    cluster: &Cluster,
-    first: &Piece,
-    size: u64,
-    has_move: bool,
-) -> Result<(), Failure> {
-    let mut commands = Registry::commands_to_restore(&first.0, size);
-    if has_move {
-        commands = commands.max(BRIDGE_COMMANDS);
-    }
-    if cluster.all_read(commands, Duration::ZERO).await {
-        return Ok(());
-    }
-
-    let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
-                  datacenters, a move from Consul, certificates of edges or more than 1 GiB, \
-                  which a server of an earlier release cannot read; upgrade all servers first";
-    Err(Failure::BadRequest(reason.to_owned()))
 }
 
 /// Whether a state may hold a move from Consul. The bytes that this takes from it are added to `seen`.

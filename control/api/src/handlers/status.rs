@@ -142,8 +142,7 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
 async fn quorum(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access()?;
     let Some(mut quorum) = call.api.cluster.quorum().await else {
-        let text = "no server tells which voters respond: none can be reached, or the leader is of \
-                    a release before 0.8.0";
+        let text = "no server tells which voters respond: none can be reached";
         return Ok(reply::text(http::StatusCode::SERVICE_UNAVAILABLE, text));
     };
 

@@ -121,7 +121,7 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
     let is_shown = |name: &str| selection.has_service(name) && may_read(Resource::Service, name);
     report.processes.retain(|it| is_shown(&it.service));
     report.crashes.retain(|it| is_shown(&it.service));
-    for problem in report.problems.iter_mut().flatten() {
+    for problem in &mut report.problems {
         // The restart after a crash is no deployment.
         if report
             .crashes

@@ -3,9 +3,6 @@
 //! `serve::run` enters here for [`Destination::Bridge`](super::destination::Destination::Bridge).
 //! The route's [`Bridged`] says what a move means for it.
 
-use callboard_proto::bridge::STATE;
-
-use crate::compat;
 use crate::placement::{given_up, moving};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
@@ -17,11 +14,6 @@ pub(crate) type RunHere =
 
 /// Whether a move can change the response to a request.
 pub(crate) fn concerns(call: &Call<'_>, route: &Route) -> bool {
-    // A bridge of an earlier release asks for the key `STATE`, and may have to be refused even
-    // while no move is under way; see `compat::refuse_outdated`.
-    if call.rest == STATE {
-        return true;
-    }
     route.bridged != Bridged::No && (is_moving(call, route) || given_up::applies(call.api))
 }
 
@@ -45,7 +37,6 @@ pub(crate) async fn run(
     here: RunHere,
 ) -> Result<Response, Failure> {
     let api = call.api;
-    compat::refuse_outdated(call, route)?;
 
     // One pass for each state of the move: a read begins again when that state changes.
     while is_moving(call, route)

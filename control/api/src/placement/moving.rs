@@ -18,7 +18,6 @@ use http::StatusCode;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::compat;
 use crate::consul_link::{ConsulLink, RESPONSE_TIMEOUT};
 use crate::placement::consul;
 use crate::request::call::{BODY_MAX, Call};
@@ -73,11 +72,7 @@ pub(crate) async fn settled(
     let is_settled =
         |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
     // Routine requests, which applications send every few seconds, do not wait.
-    if !route.is(Mark::Routine)
-        && timeout(CUTOVER_WAIT, until(api, &board_topics(), is_settled))
-            .await
-            .is_err()
-    {
+    if !route.is(Mark::Routine) && timeout(CUTOVER_WAIT, until(api, is_settled)).await.is_err() {
         return Err(Failure::Refused(
             "a cutover has not ended; the output of the bridge says why".to_owned(),
         ));
@@ -92,20 +87,14 @@ fn phase(api: &Api, registry: &Registry) -> Option<Phase> {
 /// Waits until requests may have another home.
 pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
     let home = |link: &ConsulLink| (link.state.phase, link.state.forwards);
-    until(api, &board_topics(), |registry| {
+    until(api, |registry| {
         api.consul.current(registry).as_deref().map(home) != Some(home(link))
     })
     .await;
 }
 
-/// The topics of the state of a move: its row, and the keys of an earlier release.
-pub(crate) fn board_topics() -> [Topic; 3] {
-    let [state, active] = compat::topics();
-    [Topic::Bridge, state, active]
-}
-
-async fn until(api: &Api, topics: &[Topic], holds: impl Fn(&Registry) -> bool) {
-    let mut subscription = api.cluster.hub().subscribe(topics);
+async fn until(api: &Api, holds: impl Fn(&Registry) -> bool) {
+    let mut subscription = api.cluster.hub().subscribe(&[Topic::Bridge]);
     while !holds(&api.cluster.registry()) {
         subscription.changed().await;
     }
@@ -290,7 +279,7 @@ async fn claim(
     locks: Vec<(String, u64, usize)>,
 ) -> Result<Option<Response>, Failure> {
     for (key, flags, op_index) in locks {
-        let is_claimed = || is_claimed(&call.api.cluster.registry(), &key);
+        let is_claimed = || call.api.cluster.registry().is_claimed(&key);
         // A caller without the permission is refused by the handler, and must not claim the key.
         if is_claimed() || call.permit(Resource::Key, &key, Level::Write).is_err() {
             continue;
@@ -323,48 +312,29 @@ async fn claim(
     Ok(None)
 }
 
-fn is_claimed(registry: &Registry, key: &str) -> bool {
-    match registry.bridge() {
-        Some(row) => row.claims.contains(key),
-        None => compat::is_claimed(registry, key),
-    }
-}
-
 fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
     let missing = || {
         Failure::Refused(format!(
             "a move from Consul is under way, and no bridge runs to {purpose}"
         ))
     };
-    let active = api.cluster.registry().bridge_board().active;
+    let registry = api.cluster.registry();
+    let active = registry.bridge().and_then(|row| row.board.active.as_ref());
     active.map(drop).ok_or_else(missing)
 }
 
 /// Gives the bridge a task, and waits until it is done.
 async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
     let id = uuid::Uuid::new_v4().to_string();
-    let key = compat::task_key(&id);
-    let has_row = api.cluster.registry().bridge().is_some();
-    let [add, remove] = if has_row {
-        let add = BridgeCommand::AddTask(id.clone(), task.clone());
-        [add, BridgeCommand::RemoveTask(id.clone())].map(Command::Bridge)
-    } else {
-        compat::task_commands(&key, task)
-    };
+    let add = Command::Bridge(BridgeCommand::AddTask(id.clone(), task.clone()));
     api.cluster.propose(add).await?;
 
-    let is_done = |registry: &Registry| match registry.bridge() {
-        Some(row) => !row.board.tasks.contains_key(&id),
-        None => registry.kv_get(&key).is_none(),
-    };
-    let topics = [Topic::Bridge, Topic::Key(key.as_str().into())];
-    if timeout(RESPONSE_TIMEOUT, until(api, &topics, is_done))
-        .await
-        .is_ok()
-    {
+    let is_done = |registry: &Registry| !registry.bridge_board().tasks.contains_key(&id);
+    if timeout(RESPONSE_TIMEOUT, until(api, is_done)).await.is_ok() {
         return Ok(());
     }
 
+    let remove = Command::Bridge(BridgeCommand::RemoveTask(id.clone()));
     api.cluster.propose(remove).await?;
     Err(Failure::Refused(
         "a move from Consul is under way, and the bridge does not respond; read its output"

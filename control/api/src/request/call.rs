@@ -302,17 +302,6 @@ impl<'a> Call<'a> {
         })))
     }
 
-    /// Whether every node with the registry runs release 0.6.0 or a later one.
-    pub(crate) async fn is_upgraded(&self) -> bool {
-        self.api
-            .cluster
-            .all_read(
-                callboard_registry::RISING_INDEX_COMMANDS,
-                Duration::from_secs(2),
-            )
-            .await
-    }
-
     /// Writes keys or a config entry, and records their versions.
     pub(crate) async fn propose_recorded(&self, command: Command) -> Result<Outcome, Failure> {
         Ok(self.api.cluster.propose(command.by(self.author()?)).await?)

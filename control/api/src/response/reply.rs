@@ -64,12 +64,6 @@ pub(crate) enum Failure {
     /// Access control is disabled.
     #[error("ACL support disabled")]
     NoAccessControl,
-    /// The write would stop members of an earlier release.
-    #[error(
-        "a server or read replica is not known to run a release that can store this; upgrade all \
-         of them first"
-    )]
-    NeedsUpgrade,
     /// The request names another datacenter.
     #[error("No path to datacenter")]
     Datacenter,
@@ -170,7 +164,7 @@ impl Failure {
             }
             Failure::NoAccessControl => StatusCode::UNAUTHORIZED,
             Failure::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
-            Failure::NeedsUpgrade | Failure::Conflict(_) => StatusCode::CONFLICT,
+            Failure::Conflict(_) => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
             Failure::Datacenter
@@ -210,6 +204,7 @@ fn cluster_status(error: &callboard_cluster::Error) -> StatusCode {
         | Error::Propose(_)
         | Error::Forwarded(_)
         | Error::Denied(_)
+        | Error::NeedsUpgrade(_)
         | Error::Behind
         | Error::Diverged
         | Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,

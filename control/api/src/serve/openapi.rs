@@ -23,7 +23,7 @@ const STATUSES: [(&str, &str); 12] = [
         "Method not allowed; the header Allow lists the allowed ones",
     ),
     ("408", "The request body did not arrive in time"),
-    ("409", "A server runs a release that cannot store the write"),
+    ("409", "The present state does not allow the write"),
     (
         "413",
         "The request body exceeds a limit, which the body names",

@@ -95,7 +95,7 @@ impl Apply {
         match api.send(doing, Method::POST, target, body).await {
             Ok(response) => decode(doing, &response),
             Err(failure) if failure.kind == Kind::NotFound => {
-                Err(failure.hint("the agent and the servers must be Callboard 0.7.0 or later"))
+                Err(failure.hint("the agent and the servers must be Callboard, not Consul"))
             }
             Err(failure) => Err(failure),
         }

@@ -182,7 +182,7 @@ pub(super) fn renew(days: u32, release: &Release, added: Names, folder: &Path) -
         key: read(CA_KEY)?,
     };
 
-    // A directory that an earlier version of Callboard created has no file with the names.
+    // A stored directory may lack the file with the names.
     let mut names = Names::read(folder)?.unwrap_or_else(|| release.names());
     if release.is_given() {
         names.add(release.names());

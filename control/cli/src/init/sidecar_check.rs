@@ -33,7 +33,7 @@ pub(super) fn check(
     }
 
     command.arg("check").args(flags);
-    // The `check` of an earlier sidecar takes no command.
+    // The command matters only if it has a placeholder for a port.
     if application.iter().any(|word| word.contains(PLACEHOLDER)) {
         command.arg("--").args(application);
     }

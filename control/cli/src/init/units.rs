@@ -20,7 +20,7 @@ pub(super) fn unit_name(service: &str) -> String {
     format!("{PREFIX}{service}")
 }
 
-/// What a unit shares with others. It is kept beside the unit, except by releases before 0.7.0.
+/// What a unit shares with others. It is kept beside the unit.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Uses {

@@ -4,18 +4,14 @@
 use std::fmt;
 
 use clap::Args;
-use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use super::view::{Layout, cell, optional_cell};
-use crate::client::{Api, TIMEOUT, Target, decode, success};
+use crate::client::{Api, Target, decode};
 use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, time};
-use crate::output::print_note;
 
 const PATH: &str = "/v1/decisions";
-/// How the response to an unknown path begins.
-const NO_ROUTE: &[u8] = b"Invalid URL path";
 
 /// A decision as it is listed.
 #[derive(Serialize)]
@@ -105,54 +101,28 @@ impl DecisionKind {
     }
 }
 
-/// Stores a decision. Returns false, after a warning, while the cluster has nodes of a release
-/// without decisions.
+/// Stores a decision.
 pub(super) async fn make(
     api: &Api,
     doing: &str,
     target: Target,
     expiry: &Expiry,
-) -> Result<bool, Failure> {
-    let is_stored = send(
-        api,
-        doing,
-        Method::PUT,
-        target.parameter("forget-after", expiry),
-    )
-    .await?;
-    if !is_stored {
-        print_note(
-            "warning: the servers or the contacted agent are not all upgraded, so the change ends \
-             with the next registration",
-        );
-    }
-    Ok(is_stored)
+) -> Result<(), Failure> {
+    let target = target.parameter("forget-after", expiry);
+    api.put(doing, target, "").await.map(drop)
 }
 
 /// Ends a decision. Returns whether there was one.
 pub(super) async fn end(api: &Api, doing: &str, target: Target) -> Result<bool, Failure> {
-    send(api, doing, Method::DELETE, target).await
-}
-
-async fn send(api: &Api, doing: &str, method: Method, target: Target) -> Result<bool, Failure> {
-    let response = api.ask(method, target, "", TIMEOUT).await?;
-    match response.status {
-        StatusCode::CONFLICT => Ok(false),
-        StatusCode::NOT_FOUND if response.body.starts_with(NO_ROUTE) => Ok(false),
-        _ => decode(doing, &success(doing, response)?),
-    }
+    decode(doing, &api.delete(doing, target).await?)
 }
 
 /// Lists the decisions about deregistered instances with this id, or about deregistered nodes if
 /// the id is empty.
 pub(super) async fn of_deregistered(api: &Api, instance: &str) -> Result<Vec<Decision>, Failure> {
-    // A release without the route has no decisions.
-    let all: Option<Vec<Decision>> = api
-        .json_if("reading the decisions", Target::new(PATH))
-        .await?;
+    let all: Vec<Decision> = api.json("reading the decisions", Target::new(PATH)).await?;
     Ok(all
         .into_iter()
-        .flatten()
         .filter(|row| !row.registered && row.instance == instance)
         .collect())
 }

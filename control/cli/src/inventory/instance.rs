@@ -304,9 +304,7 @@ impl Instance {
             "warning",
             warning.map(|weight| weight.to_string()).as_deref(),
         );
-        if !decisions::make(&self.api, &doing, target, expiry).await? {
-            self.register_with_weight(&doing, passing, warning).await?;
-        }
+        decisions::make(&self.api, &doing, target, expiry).await?;
         print_line(format!(
             "The weight of {} is {passing}; it was {}",
             self.id,
@@ -348,72 +346,6 @@ impl Instance {
         Ok(())
     }
 
-    /// Changes an instance's weights by registering it again. This is the fallback for a cluster
-    /// that cannot yet store an operator's weights apart from the registration.
-    async fn register_with_weight(
-        &self,
-        doing: &str,
-        passing: u16,
-        warning: Option<u16>,
-    ) -> Result<(), Failure> {
-        self.refuse_at_other_agent()?;
-        self.api.require_own_datacenter(doing).await?;
-
-        // A registration replaces the whole instance, so it starts from what its owner has, as
-        // JSON.
-        let mut definition = self
-            .definition
-            .json
-            .as_object()
-            .cloned()
-            .unwrap_or_default();
-        if self.owner != Owner::Catalog {
-            definition = self
-                .api
-                .json(
-                    doing,
-                    self.scoped(Target::of("/v1/agent/service/", &self.id)),
-                )
-                .await?;
-        }
-
-        // The node computes these fields, and a registration does not have them.
-        for computed in [
-            "ContentHash",
-            "Datacenter",
-            "PeerName",
-            "CreateIndex",
-            "ModifyIndex",
-        ] {
-            definition.remove(computed);
-        }
-        let warning = warning.map(u64::from).or(self.definition.weights.warning);
-        definition.insert(
-            "Weights".to_owned(),
-            json!({"Passing": passing, "Warning": warning}),
-        );
-
-        // The catalog calls the name of the service `Service`, and an agent calls it `Name`.
-        let (target, body) = if self.owner == Owner::Catalog {
-            let Node { name, address, .. } = &self.node;
-            let body = json!({
-                "Node": name,
-                "Address": address,
-                "SkipNodeUpdate": true,
-                "Service": definition,
-            });
-            (Target::new("/v1/catalog/register"), body)
-        } else {
-            let name = definition.remove("Service").unwrap_or_default();
-            definition.insert("Name".to_owned(), name);
-            (
-                self.scoped(Target::new("/v1/agent/service/register")),
-                definition.into(),
-            )
-        };
-        self.api.put_json(doing, target, &body).await.map(drop)
-    }
-
     fn subject(&self) -> Subject<'_> {
         Subject {
             api: &self.api,
@@ -435,18 +367,5 @@ impl Instance {
     /// With the name of its own node, an agent would leave the instance to an application.
     fn scoped(&self, target: Target) -> Target {
         target.parameter_if("node", &self.node.name, self.owner != Owner::ContactedAgent)
-    }
-
-    fn refuse_at_other_agent(&self) -> Result<(), Failure> {
-        if self.owner != Owner::OtherAgent {
-            return Ok(());
-        }
-        let Node { name, address, .. } = &self.node;
-        let text = format!(
-            "the agent on {name} keeps {} registered, and would undo the change",
-            self.id
-        );
-        let hint = format!("run the command on {name} ({address}), or upgrade all servers first");
-        Err(Failure::new(Kind::Conflict, text).hint(hint))
     }
 }

@@ -1,7 +1,7 @@
 //! Starts and ends the maintenance of a node or an instance anywhere in the cluster.
 //!
 //! It is stored as an operator's decision. Consul's routes end a maintenance that was started with
-//! them, and start one in a cluster that cannot store decisions yet.
+//! them.
 
 use clap::Args;
 
@@ -74,23 +74,8 @@ impl Subject<'_> {
         let api = self.api;
         let name = self.name();
         let doing = format!("starting the maintenance of {name}");
-        if !decisions::make(
-            api,
-            &doing,
-            self.decision().parameter("reason", reason),
-            expiry,
-        )
-        .await?
-        {
-            api.require_own_datacenter(&doing).await?;
-            let target = self.consul_route(true).parameter("reason", reason);
-            api.put(
-                &doing,
-                target.parameter_if("node", &self.node.name, !self.is_local),
-                "",
-            )
-            .await?;
-        }
+        let target = self.decision().parameter("reason", reason);
+        decisions::make(api, &doing, target, expiry).await?;
         print_line(format!("{name} is in maintenance and gets no new calls"))
     }
 
@@ -102,7 +87,7 @@ impl Subject<'_> {
         if !decisions::end(api, &doing, self.decision()).await? {
             api.require_own_datacenter("ending a maintenance that is no decision")
                 .await?;
-            api.put(&doing, self.consul_route(false).parameter("node", node), "")
+            api.put(&doing, self.consul_route().parameter("node", node), "")
                 .await?;
             if !self.is_local && self.node.agent_check().is_some() {
                 print_note(format!(
@@ -111,7 +96,7 @@ impl Subject<'_> {
             }
         }
         if self.is_local {
-            api.put(&doing, self.consul_route(false), "").await?;
+            api.put(&doing, self.consul_route(), "").await?;
         }
         print_line(format!("The maintenance of {name} has ended"))
     }
@@ -128,11 +113,11 @@ impl Subject<'_> {
         DecisionKind::Maintenance.target(&self.node.name, self.instance)
     }
 
-    fn consul_route(&self, enable: bool) -> Target {
+    fn consul_route(&self) -> Target {
         let target = match self.instance {
             "" => Target::new("/v1/agent/maintenance"),
             id => Target::of("/v1/agent/service/maintenance/", id),
         };
-        target.parameter("enable", enable)
+        target.parameter("enable", false)
     }
 }

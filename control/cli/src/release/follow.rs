@@ -93,7 +93,7 @@ async fn read_again(api: &Api, last: &ReleaseReport) -> Result<Option<ReleaseRep
     let target = Target::of(ROUTE, &last.service).maybe("id", Some(id.to_string().as_str()));
     let reports: Option<Vec<ReleaseReport>> = api.json_if(READING, target).await?;
 
-    // A server of an earlier release ignores the id, and after a restore an id can be used again.
+    // After a restore, an id can be used again.
     let is_same =
         |it: &ReleaseReport| it.current.release == id && it.plan.selector() == last.plan.selector();
     Ok(reports.into_iter().flatten().find(is_same))

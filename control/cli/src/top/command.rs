@@ -109,15 +109,12 @@ async fn read_calls(
             Kind::Failed,
             "the agent or its leader does not collect traffic summaries",
         );
-        return Err(
-            failure.hint("Consul and earlier releases of Callboard do not; upgrade the servers")
-        );
+        return Err(failure.hint("Consul does not; ask a node of Callboard"));
     }
     let answer = success(DOING, answer)?;
     Ok(Reading {
         report: decode(DOING, &answer)?,
         filtered: answer.header(FILTERED_BY_ACLS) == Some("true"),
-        service: service.map(str::to_owned),
     })
 }
 

@@ -49,8 +49,6 @@ pub(super) struct Reading {
     pub(super) report: TrafficReport,
     /// Whether the token may not read everything.
     pub(super) filtered: bool,
-    /// The service that was asked for.
-    pub(super) service: Option<String>,
 }
 
 /// The display options.
@@ -161,10 +159,6 @@ fn notes(reading: &Reading) -> Vec<(Tone, String)> {
             report.incomplete,
             "Some calls are missing: a summary or the leader's table is full.",
         ),
-        (
-            reading.service.is_some() && report.routes.is_none(),
-            "Routes and calls from outside are missing: the leader runs an earlier release.",
-        ),
     ] {
         if applies {
             notes.push((Tone::Warning, note.to_owned()));
@@ -175,7 +169,7 @@ fn notes(reading: &Reading) -> Vec<(Tone, String)> {
 
 fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
     // A consequence is left out if its cause is listed.
-    let all = report.problems.as_deref().unwrap_or_default();
+    let all = &report.problems;
     let is_told = |root: &String| all.iter().any(|it| it.service == *root);
     let problems: Vec<_> = all
         .iter()

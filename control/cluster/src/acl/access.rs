@@ -27,7 +27,7 @@ pub struct Access {
     pub(super) rights: Option<Arc<Rights>>,
     /// The first permission that [`Self::allows`] has denied.
     pub(super) left_out: OnceLock<MissingPermission>,
-    /// Whether a bridge of an earlier release may have its secrets and commands in keys.
+    /// Whether a move from Consul may still be stored in keys, with its secrets.
     pub(super) has_move_in_keys: bool,
 }
 
@@ -133,7 +133,7 @@ impl Access {
             && self.passes_guard(resource, || name.starts_with(bridge::PRIVATE))
     }
 
-    /// Until its move has become a row, the keys of an earlier bridge also need `acl:write`.
+    /// Until a stored move has become a row, its keys also need `acl:write`.
     fn passes_guard(&self, resource: Resource, is_guarded: impl FnOnce() -> bool) -> bool {
         !self.has_move_in_keys
             || resource != Resource::Key

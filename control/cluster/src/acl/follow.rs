@@ -33,8 +33,7 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
             // lacks. So the registry must catch up before they are set for the first time.
             (false, Some(_)) if !acl.is_informed() && !has_caught_up(&cluster, &stop).await => None,
             (false, Some(_)) => match cluster.leader_access_rules().await {
-                // A leader of release 0.3.0 tells no settings, so those of this node apply.
-                Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
+                Ok(rules) => Some(LeaderRules::Are(rules)),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
                     debug!(

@@ -2,20 +2,15 @@
 //!
 //! With Consul, holders of `acl:write` read them, and tools such as Terraform and Ansible do. With
 //! `acl.hide_secrets = true` only hashes are stored. Without the setting, a cluster stays as it was
-//! created: releases up to 0.3.0 store only hashes.
-
-use std::time::Duration;
+//! created.
 
 use callboard_proto::acl::rows::{ANONYMOUS, ANONYMOUS_SECRET, TokenRow};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::HIDDEN;
-use callboard_registry::{AclCommand, Registry, SECRET_COMMANDS};
+use callboard_registry::{AclCommand, Registry};
 
 use super::{Access, AclSettings, Secret};
 use crate::Cluster;
-
-/// How long the first write waits for the statements of other servers. Release 0.3.0 sends none.
-const STATEMENTS_MAX: Duration = Duration::from_secs(3);
 
 impl AclSettings {
     /// Whether the secrets of new tokens are stored.
@@ -27,27 +22,19 @@ impl AclSettings {
         !self.hide_secrets.unwrap_or_else(hides)
     }
 
-    /// Adds the secret to a write that creates a token, if it is to stay readable and every server
-    /// can read it.
-    pub async fn with_secret(
+    /// Adds the secret to a write that creates a token, if it is to stay readable.
+    #[must_use]
+    pub fn with_secret(
         &self,
         cluster: &Cluster,
         write: AclCommand,
         secret: Option<&Secret>,
     ) -> AclCommand {
-        let registry = cluster.registry();
-        // The first write decides for a new cluster, so it waits until its servers have stated what
-        // they read.
-        let is_first = registry.acl_token(ANONYMOUS).is_none();
-        let patience = if is_first {
-            STATEMENTS_MAX
+        if self.keeps_secrets(&cluster.registry()) {
+            readable(write, secret)
         } else {
-            Duration::ZERO
-        };
-        if self.keeps_secrets(&registry) && cluster.all_read(SECRET_COMMANDS, patience).await {
-            return readable(write, secret);
+            write
         }
-        write
     }
 
     /// The secret of a token as this caller sees it.
@@ -79,6 +66,8 @@ fn readable(write: AclCommand, secret: Option<&Secret>) -> AclCommand {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::super::seed;
     use super::*;
     use callboard_registry::{ChangedTopics, Command};

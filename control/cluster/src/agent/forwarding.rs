@@ -43,31 +43,20 @@ impl Cluster {
         (!self.is_server()).then(|| self.shared.tokens.effective(TokenUse::Agent))
     }
 
-    /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell
-    /// them.
+    /// The leader's access control settings.
     ///
     /// # Errors
     /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not
     /// respond.
-    pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
+    pub async fn leader_access_rules(&self) -> Result<AccessRules, Error> {
         let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
+        let path = "/internal/access";
         let client = &self.forwarder.client;
-        match client
-            .call(
-                to.address,
-                Lane::General,
-                "/internal/access",
-                encode(&()),
-                RULES_MAX,
-            )
+        let response = client.call(to.address, Lane::General, path, encode(&()), RULES_MAX);
+        let body = response
             .await
-        {
-            Ok(body) => decode(&body)
-                .map(Some)
-                .map_err(|reason| Error::Forwarded(reason.into())),
-            Err(RpcError::UnknownPath { .. }) => Ok(None),
-            Err(error) => Err(Error::Forwarded(error.to_string().into())),
-        }
+            .map_err(|error| Error::Forwarded(error.to_string().into()))?;
+        decode(&body).map_err(|reason| Error::Forwarded(reason.into()))
     }
 
     /// Has the leader respond to an HTTP request. When this returns, this node shows the effect.

@@ -1,7 +1,4 @@
 //! The messages by which a client agent keeps its excerpt of the registry current.
-//!
-//! Earlier releases ignore the last field of each message and do not send it. A reader appends a
-//! zero byte, which stands for `None`.
 
 use std::time::Duration;
 
@@ -55,11 +52,8 @@ impl ExcerptResponse {
         bytes
     }
 
-    pub(crate) fn decode(mut bytes: Vec<u8>) -> postcard::Result<ExcerptResponse> {
-        // Earlier releases do not send `changes`. A zero byte decodes as `None` for it, and is
-        // ignored after a complete response.
-        bytes.push(0);
-        let (mut response, rest) = postcard::take_from_bytes::<ExcerptResponse>(&bytes)?;
+    pub(crate) fn decode(bytes: &[u8]) -> postcard::Result<ExcerptResponse> {
+        let (mut response, rest) = postcard::take_from_bytes::<ExcerptResponse>(bytes)?;
         response.changes.read_details(rest);
         Ok(response)
     }

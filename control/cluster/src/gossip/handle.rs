@@ -56,7 +56,7 @@ impl Gossip {
         &self.keyring
     }
 
-    /// The statement of a member, by its identity in the Raft log; `None` for release 0.3.0.
+    /// The statement of a member, by its identity in the Raft log; `None` until it arrives.
     #[must_use]
     pub fn statement(&self, raft_id: u64) -> Option<Statement> {
         self.statements.of(raft_id)

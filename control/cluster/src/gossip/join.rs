@@ -2,12 +2,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use callboard_proto::legacy_text::is_duplicate_identity;
 use tokio::sync::oneshot;
 
 use super::error::JoinError;
 use super::handle::Gossip;
-use super::push_pull::{ClusterState, Request, Response};
+use super::push_pull::{ClusterState, DUPLICATE_IDENTITY, Request, Response};
 use super::task::TaskRequest;
 
 impl Gossip {
@@ -47,7 +46,7 @@ impl Gossip {
             let response = self.ask(address, &Request::PushPull(Box::new(ours))).await;
             let theirs = match response.map_err(|source| JoinError::Exchange { address, source })? {
                 Response::State(theirs) => theirs,
-                Response::Refused(reason) if is_duplicate_identity(&reason) => {
+                Response::Refused(reason) if reason.starts_with(DUPLICATE_IDENTITY) => {
                     return Err(JoinError::Duplicate { address, reason });
                 }
                 Response::Refused(reason) => return Err(JoinError::Refused { address, reason }),

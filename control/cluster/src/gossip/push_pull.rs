@@ -34,6 +34,9 @@ const NO_ANSWER: &str = "the other node closed the connection without a response
 /// encryption.
 const NOT_ENCRYPTED: &str = "keyring operations must be encrypted with a gossip key";
 
+/// How [`Response::Refused`] begins for a node with the identity of a running member.
+pub(super) const DUPLICATE_IDENTITY: &str = "the identity of this node";
+
 /// A node's view of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ClusterState {
@@ -72,7 +75,7 @@ pub(super) enum Request {
         operation: KeyOperation,
         key: String,
     },
-    /// Receive this datagram. Releases before 0.8.0 close the connection.
+    /// Receive this datagram.
     Datagram(Vec<u8>),
 }
 

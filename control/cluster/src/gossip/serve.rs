@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_consensus::long_work;
-use callboard_proto::legacy_text::DUPLICATE_IDENTITY;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -14,7 +13,7 @@ use super::handle::Gossip;
 use super::keyring_operation;
 use super::member_info::MemberInfo;
 use super::member_list::Member;
-use super::push_pull::{self, Request, Response};
+use super::push_pull::{self, DUPLICATE_IDENTITY, Request, Response};
 use super::task::{MergeRefusal, TaskRequest};
 use crate::descriptors::{Descriptor, Purpose};
 use crate::sockets::Listener;

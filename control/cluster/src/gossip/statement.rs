@@ -1,15 +1,13 @@
 //! What members state about themselves beyond their identity: their cluster and their release.
 //!
-//! The identity is part of the format of release 0.3.0, whose nodes could not read a longer one.
-//! Statements travel beside it: after the messages of an exchange over TCP, where that release
-//! ignores them, and in datagrams of a kind that it ignores. A member without a statement runs that
-//! release.
+//! Statements travel beside the identity, whose format cannot grow: after the messages of an
+//! exchange over TCP, and in datagrams of their own.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use callboard_common::responses::quorum::ForeignServer;
-use callboard_registry::NEWEST_COMMANDS;
+use callboard_registry::{NEWEST_COMMANDS, OLDEST_COMMANDS};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +15,7 @@ use serde::{Deserialize, Serialize};
 const FORMAT: u8 = 1;
 /// The longest statement, in bytes.
 const STATEMENT_MAX: usize = 1024;
-/// At least the encoded length of the fields that were added since the first release with
-/// statements.
+/// At least the encoded length of the fields that a statement may lack.
 const PADDING: usize = 16;
 
 /// What a member states about itself. Later releases append fields.
@@ -32,7 +29,7 @@ pub struct Statement {
     pub kept: u64,
     /// Whether the member is a client agent without a copy of the registry, which receives no log.
     pub observes: bool,
-    /// The number of the newest commands that the member reads; 0 for those of release 0.3.0.
+    /// The number of the newest commands that the member reads.
     pub reads: u32,
     /// Whether the member has stopped serving, because its registry differs from the leader's.
     pub diverged: bool,
@@ -42,13 +39,13 @@ pub struct Statement {
     pub quota_percent: u8,
     /// The beginning and the end of its certificate that expires first, in seconds since 1970.
     pub certificate: Option<(i64, i64)>,
-    /// Whether it uses TLS between nodes; `None` from earlier releases.
+    /// Whether it uses TLS between nodes; `None` until it has said so.
     pub rpc_tls: Option<bool>,
     /// Whether it is a client agent to which no server responds, although gossip finds some up.
     pub cut_off: bool,
     /// By how many seconds its clock is ahead of the leader's; 0 unless the difference matters.
     pub clock_ahead_s: i64,
-    /// The commit from which it was built; empty from earlier releases.
+    /// The commit from which it was built.
     pub commit: String,
     /// Whether the other members respond to its probes only over TCP.
     pub udp_closed: bool,
@@ -58,6 +55,14 @@ pub struct Statement {
     pub foreign_server: Option<ForeignServer>,
     /// Variables that it does not read, and that ask for settings which it lacks.
     pub unmet_variables: Vec<String>,
+}
+
+impl Statement {
+    /// Whether the member runs a release with which this one does not work together.
+    #[must_use]
+    pub fn is_too_old(&self) -> bool {
+        self.reads < OLDEST_COMMANDS
+    }
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later
@@ -83,7 +88,8 @@ impl Row {
     }
 
     fn read(&self) -> Option<Statement> {
-        // An earlier release has fewer fields; zeros are their default values.
+        // An older member states fewer fields, and its release must be read all the same. Zeros
+        // are the default values.
         let padded = [&self.statement[..], &[0; PADDING]].concat();
         postcard::from_bytes(&padded).ok()
     }
@@ -126,7 +132,7 @@ impl Statements {
         rows.insert(self.own, Row::new(self.own, revision, &change(before)));
     }
 
-    /// The statement of a member; `None` for release 0.3.0, and until it arrives.
+    /// The statement of a member; `None` until it arrives.
     pub(super) fn of(&self, raft_id: u64) -> Option<Statement> {
         self.rows.read().get(&raft_id)?.read()
     }

@@ -1,7 +1,7 @@
 //! The handle of the cluster: writes, reads with a consistency, and the state of leadership and
 //! membership.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use callboard_consensus::{Leadership, Peer, Role, Status};
 use callboard_proto::NodeName;
 use callboard_proto::api::query::Consistency;
-use callboard_registry::{ADDRESS_COMMANDS, Command, Outcome, Registry};
+use callboard_registry::{Command, Outcome, Registry};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -59,6 +59,8 @@ pub(crate) struct Shared {
     pub(crate) voter_change: tokio::sync::Mutex<()>,
     /// The last known names of the voters in lower case, by identity.
     pub(crate) voter_names: Mutex<HashMap<u64, String>>,
+    /// The number of the commands that each node with the log reads, as it last stated; by identity.
+    pub(crate) readers: Mutex<BTreeMap<u64, u32>>,
     /// Whether this node is leaving the cluster.
     pub(crate) leaving: AtomicBool,
     /// Locked during a leave.
@@ -118,12 +120,13 @@ impl Cluster {
         }
         self.check_quota(std::slice::from_ref(&command))?;
 
-        // The form that keeps virtual addresses is used only if every member can read it.
-        let command = if command.may_move_address() && self.keeps_addresses() {
+        // The leader converts the commands of client agents.
+        let command = if self.is_server() && command.may_move_address() {
             command.keeping_addresses()
         } else {
             command
         };
+        self.check_readers(std::slice::from_ref(&command))?;
 
         let (answer, outcome) = oneshot::channel();
         let begun = Instant::now();
@@ -144,27 +147,6 @@ impl Cluster {
             Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
             outcome => Ok(outcome),
         }
-    }
-
-    /// Whether this node may write [`Command::KeepAddresses`]. A client agent, or a server that has
-    /// not joined yet, does not know which nodes receive the log; the leader converts their
-    /// commands.
-    pub(crate) fn keeps_addresses(&self) -> bool {
-        let has_joined = !self.status.borrow().voters.is_empty();
-        self.is_server() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
-    }
-
-    /// Whether every node that receives the log has stated that it reads the commands with this
-    /// number.
-    pub(crate) fn all_read_now(&self, commands: u32) -> bool {
-        let reads = |peer: &Peer| {
-            self.gossip
-                .statement(peer.id)
-                .map_or(0, |statement| statement.reads)
-                >= commands
-        };
-        let status = self.status();
-        status.voters.iter().chain(&status.learners).all(reads)
     }
 
     /// How long writes that this node proposed as leader took.

@@ -97,32 +97,13 @@ impl Cluster {
         id: &Text,
         holder: Option<SessionHolder>,
     ) -> Result<bool, Error> {
-        let present = holder.map(|holder| LeaderRequest::PresentRenewal {
-            id: id.clone(),
-            holder,
-        });
-        let plain = LeaderRequest::RenewSession { id: id.clone() };
-        Ok(self
-            .renew(LeaderMemory::of_sessions(timers), present, plain)
-            .await?
-            == LeaderResult::Confirmed(true))
-    }
-
-    /// Sends the form of a renewal that names a presence, or the plain one if there is none or the
-    /// leader is of an earlier release.
-    async fn renew(
-        &self,
-        memory: LeaderMemory<'_>,
-        present: Option<LeaderRequest>,
-        plain: LeaderRequest,
-    ) -> Result<LeaderResult, Error> {
-        if let Some(present) = present {
-            match self.ask_leader_with(memory, present).await {
-                Err(Error::Forwarded(_)) => {}
-                result => return result,
-            }
-        }
-        self.ask_leader_with(memory, plain).await
+        let id = id.clone();
+        let request = match holder {
+            Some(holder) => LeaderRequest::PresentRenewal { id, holder },
+            None => LeaderRequest::RenewSession { id },
+        };
+        let memory = LeaderMemory::of_sessions(timers);
+        Ok(self.ask_leader_with(memory, request).await? == LeaderResult::Confirmed(true))
     }
 
     /// Restarts the TTL of a check, and sets the presence that it depends on.
@@ -136,16 +117,12 @@ impl Cluster {
         id: CheckId,
         presence: Option<PresenceId>,
     ) -> Result<HeartbeatOutcome, Error> {
-        let plain = LeaderRequest::Heartbeat {
-            node: node.clone(),
-            id: id.clone(),
+        let request = match presence {
+            Some(presence) => LeaderRequest::PresentHeartbeat { node, id, presence },
+            None => LeaderRequest::Heartbeat { node, id },
         };
-        let present =
-            presence.map(|presence| LeaderRequest::PresentHeartbeat { node, id, presence });
-        match self
-            .renew(LeaderMemory::of_checks(timers), present, plain)
-            .await?
-        {
+        let memory = LeaderMemory::of_checks(timers);
+        match self.ask_leader_with(memory, request).await? {
             LeaderResult::Heartbeat(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }

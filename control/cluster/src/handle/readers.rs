@@ -1,44 +1,39 @@
 //! Which commands the other members can read. A command of a later release stops the members that
-//! do not know it, so it is written only when every node that receives the log knows it.
+//! do not know it, so the leader writes it only when every node that receives the log knows it.
 
-use std::time::Duration;
+use callboard_registry::{Command, OLDEST_COMMANDS, commands_needed};
 
-use callboard_registry::{ACME_COMMANDS, BRIDGE_COMMANDS, RELEASE_COMMANDS};
-
+use crate::error::Error;
 use crate::handle::Cluster;
 
-/// How often the statements of members are looked at while one is missing.
-const LOOK: Duration = Duration::from_millis(50);
-
 impl Cluster {
-    /// Whether every node that receives the log reads the commands with this number; see
-    /// [`NEWEST_COMMANDS`](callboard_registry::NEWEST_COMMANDS). The statement of a new member may
-    /// follow within `patience`.
-    pub async fn all_read(&self, commands: u32, patience: Duration) -> bool {
-        let waited = tokio::time::timeout(patience, async {
-            while !self.all_read_now(commands) {
-                tokio::time::sleep(LOOK).await;
-            }
-        });
-        waited.await.is_ok()
+    /// On the leader, refuses commands that a node with the log cannot read.
+    pub(crate) fn check_readers(&self, commands: &[Command]) -> Result<(), Error> {
+        let Some(needed) = commands_needed(commands).filter(|_| self.is_leader()) else {
+            return Ok(());
+        };
+
+        let status = self.status();
+        let mut receivers = status.voters.iter().chain(&status.learners);
+        let Some(peer) = receivers.find(|peer| self.reads(peer.id) < needed) else {
+            return Ok(());
+        };
+
+        let name = match self.members().by_raft_id(peer.id) {
+            Some(member) => member.name.as_str().into(),
+            None => peer.address.as_str().into(),
+        };
+        Err(Error::NeedsUpgrade(name))
     }
 
-    /// Whether releases of services may be written. Once one is stored, every server must read
-    /// them anyway, so a server that is down does not block the next.
-    pub async fn reads_releases(&self, patience: Duration) -> bool {
-        let is_in_use = self.registry().releases().next().is_some();
-        is_in_use || self.all_read(RELEASE_COMMANDS, patience).await
+    /// The number of the commands that a node reads. One that is silent reads what it last stated,
+    /// and one that has never been heard reads what every supported release does.
+    fn reads(&self, raft_id: u64) -> u32 {
+        self.last_stated_reads(raft_id).unwrap_or(OLDEST_COMMANDS)
     }
 
-    /// As [`Self::reads_releases`], for the row of a move from Consul.
-    pub async fn reads_bridge(&self, patience: Duration) -> bool {
-        let is_in_use = self.registry().bridge().is_some();
-        is_in_use || self.all_read(BRIDGE_COMMANDS, patience).await
-    }
-
-    /// As [`Self::reads_releases`], for what edges share to get certificates.
-    pub async fn reads_acme(&self, patience: Duration) -> bool {
-        let is_in_use = self.registry().has_acme();
-        is_in_use || self.all_read(ACME_COMMANDS, patience).await
+    pub(crate) fn last_stated_reads(&self, raft_id: u64) -> Option<u32> {
+        let stated = self.gossip.statement(raft_id).map(|it| it.reads);
+        stated.or_else(|| self.shared.readers.lock().get(&raft_id).copied())
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Piece, RISING_INDEX_COMMANDS, RestoreCommand};
+use callboard_registry::{Command, Piece, RestoreCommand};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -69,20 +69,11 @@ impl Restore {
         let generation = self.cluster.registry().restore_generation();
         let id = self.id.clone();
 
-        // `FinishAbove` keeps the indexes rising, which blocking queries rely on. `FinishReviving`
-        // also makes valid again what linked datacenters have revoked since the snapshot. Every
-        // server must be able to read these commands, as those of a federation can.
-        let is_federated = self.cluster.registry().federation().is_on();
-        let finish = if is_federated && self.revives {
+        // Both keep the indexes rising, which blocking queries rely on.
+        let finish = if self.revives && self.cluster.registry().federation().is_on() {
             RestoreCommand::FinishReviving { id }
-        } else if is_federated || self.cluster.all_read_now(RISING_INDEX_COMMANDS) {
-            RestoreCommand::FinishAbove { id }
         } else {
-            warn!(
-                "a server may run an earlier release, so the restore sets the indexes back; \
-                 restart clients that watch"
-            );
-            RestoreCommand::Finish { id }
+            RestoreCommand::FinishAbove { id }
         };
 
         let finished = self.step(finish).await;

@@ -32,7 +32,7 @@ pub(super) struct Record {
     /// None after an operator has removed it.
     pub(super) servers: Vec<WanServer>,
     pub(super) version: u64,
-    /// Whether all its servers prove the gossip key. Those of release 0.3.1 cannot.
+    /// Whether its servers have proved the gossip key. A stored link may be without one.
     #[serde(default)]
     pub(super) proves_key: bool,
 }

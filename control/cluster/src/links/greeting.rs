@@ -28,7 +28,7 @@ pub(super) struct Greeting {
     /// Whether the sender replicates the primary, or why not; none from the primary.
     #[serde(default)]
     pub(super) following: Option<Result<(), String>>,
-    /// How far the sender has replicated; none from earlier releases.
+    /// How far the sender has replicated.
     #[serde(default)]
     pub(super) progress: Option<Progress>,
 }

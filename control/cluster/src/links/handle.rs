@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_proto::text::Text;
-use callboard_registry::{FactKey, PrimaryRow, RISING_INDEX_COMMANDS};
+use callboard_registry::{FactKey, PrimaryRow};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -400,7 +400,7 @@ impl Links {
                 cluster: cluster.id(),
                 servers: self.own_servers(),
                 version: 0,
-                proves_key: cluster.all_read_now(RISING_INDEX_COMMANDS),
+                proves_key: true,
             },
             key_proofs: self.key_proofs(self.own(), &cluster.local_member().name),
             following: self.0.following.lock().clone(),
@@ -430,23 +430,21 @@ impl Links {
             .collect()
     }
 
-    /// Returns whether a greeting proves a gossip key. Those that were linked before links did so
-    /// need none.
+    /// Returns whether a greeting proves a gossip key. A datacenter that is stored as linked
+    /// without a key needs none.
     fn check_key(&self, theirs: &Greeting) -> Result<bool, String> {
         let expected = self.key_proofs(&theirs.datacenter, &theirs.node);
         let is_proven = expected
             .iter()
             .any(|proof| theirs.key_proofs.contains(proof));
         let is_exempt = || {
-            if theirs.datacenter == self.own() {
-                return !self.0.cluster.all_read_now(RISING_INDEX_COMMANDS);
-            }
             let directory = self.0.directory.borrow();
             directory
                 .get(&theirs.datacenter)
                 .is_some_and(|known| !known.proves_key && known.cluster == theirs.own.cluster)
         };
-        if is_proven || expected.is_empty() || is_exempt() {
+        let is_remote = theirs.datacenter != self.own();
+        if is_proven || expected.is_empty() || (is_remote && is_exempt()) {
             return Ok(is_proven);
         }
         Err(format!(

@@ -2,8 +2,7 @@
 //!
 //! The first leader makes it. Every other node takes over the one that its leader states, and
 //! stores it in its data directory, because the leader in its own log decides to which cluster a
-//! node belongs. A cluster that release 0.3.0 started gets its id from the first leader of a later
-//! release.
+//! node belongs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +27,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Cluster {
-    /// Waits until this node knows the id, but not for long: a leader of release 0.3.0 states none.
+    /// Waits until this node knows the id, but not for long: gossip may be blocked.
     pub async fn wait_for_id(&self) {
         let deadline = Instant::now() + WAIT_MAX;
         while self.id().is_empty() && Instant::now() < deadline {

@@ -146,7 +146,7 @@ impl Cluster {
             return Err(LeaveError::NoLeader);
         }
 
-        // A leader of an earlier release does not tell who responds.
+        // The leader checks the removal itself, so a node that cannot ask it first may try.
         let Some(quorum) = self.quorum().await.filter(Quorum::is_led) else {
             return Ok(());
         };

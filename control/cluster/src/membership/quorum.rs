@@ -26,16 +26,13 @@ const OWN_VIEW_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Which voters respond. `None` if no server can tell: none responds to this node, or they are
-    /// of a release before 0.8.0.
+    /// Which voters respond. `None` if no server can tell: none responds to this node.
     pub async fn quorum(&self) -> Option<Quorum> {
         if self.is_leader() {
             return Some(self.own_quorum());
         }
-        match self.quorum_of_leader().await {
-            Ok(Some(quorum)) => return Some(quorum),
-            Err(RpcError::UnknownPath { .. }) => return None,
-            Ok(None) | Err(_) => {}
+        if let Ok(Some(quorum)) = self.quorum_of_leader().await {
+            return Some(quorum);
         }
 
         // The other servers may have a leader that this node does not reach.

@@ -19,11 +19,14 @@ use tracing::{debug, info, warn};
 
 use super::autopilot::{self, Action};
 use crate::error::Error;
-use crate::gossip::{Broadcast, Member, MemberInfo, MemberList, MemberRole, MemberStatus};
+use crate::gossip::{
+    Broadcast, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement,
+};
 use crate::handle::Cluster;
 use crate::handle::voter_change::VoterChange;
 use crate::identity::{ALIVE, NOT_LIVE, alive_check, node_row, serf_health, server_instance};
 use crate::leader_term::LeaderTerm;
+use crate::membership::peer_releases::PeerReleases;
 use crate::rpc::PeerAddress;
 
 /// The interval between two rounds when nothing changes.
@@ -32,7 +35,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(500);
 /// How long a new leader waits for gossip before it marks unlisted nodes as failed.
 const GRACE: Duration = Duration::from_secs(30);
-/// How long a client agent may take to state whether it keeps a copy of the registry.
+/// For how long the leader looks more often for the statement of a new member.
 const STATEMENT_WAIT: Duration = Duration::from_secs(3);
 /// How long a learner may be missing from the member list before it is removed.
 const UNLISTED_MAX: Duration = Duration::from_secs(600);
@@ -63,6 +66,7 @@ fn note_voter_names(cluster: &Cluster, members: &MemberList) {
 pub(crate) async fn run(
     cluster: Cluster,
     initial_autopilot: AutopilotSettings,
+    mut releases: PeerReleases,
     stop: CancellationToken,
 ) {
     let mut member_list = cluster.gossip.subscribe();
@@ -75,6 +79,7 @@ pub(crate) async fn run(
         let members = member_list.borrow_and_update().clone();
         update_addresses(&cluster, &members);
         note_voter_names(&cluster, &members);
+        releases.note(&members).await;
 
         let complete = if let Some(term) = term.as_ref().filter(|term| !term.is_over()) {
             round_as_leader(
@@ -286,7 +291,7 @@ async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
     let info = &member.info;
     let stated = term.gossip().statement(info.raft_id);
     if stated.as_ref().is_some_and(|statement| statement.observes) {
-        // A client agent gets no log, but it may have been a learner before its upgrade.
+        // A client agent gets no log, but a stored log may list it as a learner.
         let removed = term.remove_from_raft(info.raft_id).await;
         return succeeded(
             removed,
@@ -294,18 +299,13 @@ async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
         );
     }
 
-    // Only its statement (what a member announces about itself) tells whether a member needs the
-    // log, and it may arrive after gossip reports the member. The wait is limited, because
-    // Callboard 0.3.0 sends none.
-    if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
-        return false;
-    }
     if find_peer(&term.status(), info.raft_id).is_some() {
         return update_address(term, info).await;
     }
 
-    // Two servers with `bootstrap` may each have begun a log of their own. One of release 0.3.0
-    // does not state its cluster.
+    // A statement is what a member announces about itself, and may arrive after gossip reports the
+    // member. Only it tells whether a client agent needs the log, and whether a second server with
+    // `bootstrap` has begun a log of its own.
     let has_bootstrap = |role| {
         matches!(
             role,
@@ -315,12 +315,11 @@ async fn admit(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
             }
         )
     };
-    if stated.is_none() && has_bootstrap(term.local_member().role) && has_bootstrap(info.role) {
-        warn!(
-            server = info.name,
-            "not adding a server to the Raft cluster: it is configured to start its own cluster, \
-             as this one is"
-        );
+    let are_rivals = has_bootstrap(term.local_member().role) && has_bootstrap(info.role);
+    if stated.is_none() && (!info.is_server() || are_rivals) {
+        return seen_for >= STATEMENT_WAIT;
+    }
+    if stated.as_ref().is_some_and(Statement::is_too_old) {
         return true;
     }
 

@@ -25,6 +25,7 @@ impl From<Error> for RequestError {
         match error {
             Error::NoLeader | Error::Diverged => RequestError::Retry(error.to_string()),
             Error::Denied(reason) => RequestError::Denied(reason.to_string()),
+            Error::NeedsUpgrade(_) => RequestError::Failed(error.to_string()),
             Error::Refused(refusal) => RequestError::Refused(refusal),
             Error::Propose(_) | Error::Forwarded(_) | Error::Behind | Error::Stopping => {
                 RequestError::OutcomeUnknown(error.to_string())

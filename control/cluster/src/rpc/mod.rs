@@ -9,7 +9,6 @@
 //! | `/internal/compare` | the hash of a registry, or the finding that it differs | servers |
 //! | `/internal/begin` | the promise to start a cluster with a list of servers and no other | servers |
 //! | `/internal/write/…` | a log entry for the leader of a term to write | servers and client agents |
-//! | `/internal/propose` | the same for any term; release 0.3.0 sends it | servers and client agents |
 //! | `/internal/barrier` | the log index that a read must wait for | servers and client agents |
 //! | `/internal/errand` | a request that only the leader can execute | servers; client agents for their own checks |
 //! | `/internal/presence` | the same, for requests that concern a presence | as above |

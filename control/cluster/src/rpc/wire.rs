@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use callboard_proto::legacy_text::FailureKind;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
 use callboard_registry::{Author, Refusal, TxnOp, TxnOutcome, appendix};
@@ -32,8 +31,7 @@ pub(crate) const FOR_LEADER: HeaderName = HeaderName::from_static("x-callboard-f
 /// effect of a request.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("x-callboard-log-index");
 
-/// The header of Raft messages that describes the sender, the receiver and the cluster. Release
-/// 0.3.0 does not send it.
+/// The header of Raft messages that describes the sender, the receiver and the cluster.
 pub(crate) const PARTIES: HeaderName = HeaderName::from_static("x-callboard-parties");
 
 /// The sender, the receiver and the cluster of a Raft message. An address may belong to another
@@ -109,6 +107,20 @@ pub(crate) enum RequestError {
     Denied(String),
 }
 
+/// Why a leader has refused a request.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum FailureKind {
+    /// The token lacks a permission.
+    Denied,
+    /// The registry has reached its quota.
+    Quota,
+    /// Only the text tells.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
 /// The appendix of [`RequestError::Failed`].
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -180,18 +192,8 @@ pub(crate) enum LeaderRequest {
 }
 
 impl LeaderRequest {
-    /// Decodes a request. Earlier releases send no author, which is the last field, and ignore it.
-    pub(crate) fn read(body: &[u8]) -> Result<LeaderRequest, String> {
-        decode(body).or_else(|error| match decode(&[body, &[0]].concat()) {
-            Ok(request @ (LeaderRequest::Acquire { .. } | LeaderRequest::Transact { .. })) => {
-                Ok(request)
-            }
-            _ => Err(error),
-        })
-    }
-
-    /// The path of the request. A leader of an earlier release refuses an unknown path at once, but
-    /// not an unknown request.
+    /// The path of the request. A new kind of request gets a path of its own, because a leader
+    /// refuses an unknown path at once.
     pub(crate) fn path(&self) -> &'static str {
         match self {
             LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => {
@@ -262,8 +264,8 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     decode_with_rest(body).map(|(message, _rest)| message)
 }
 
-/// Encodes the result of a write. A denial and a reached quota go as a failure, which every release
-/// reads, with their kind in its appendix.
+/// Encodes the result of a write. A denial and a reached quota go as a failure, with their kind in
+/// its appendix.
 pub(crate) fn encode_result<T: Serialize>(result: Result<T, RequestError>) -> Vec<u8> {
     let (kind, reason) = match result {
         Err(RequestError::Denied(reason)) => (FailureKind::Denied, reason),
@@ -276,7 +278,7 @@ pub(crate) fn encode_result<T: Serialize>(result: Result<T, RequestError>) -> Ve
     body
 }
 
-/// Decodes the result of a write, from a leader of any release.
+/// Decodes the result of a write.
 pub(crate) fn decode_result<T: DeserializeOwned>(
     body: &[u8],
 ) -> Result<Result<T, RequestError>, String> {
@@ -286,8 +288,7 @@ pub(crate) fn decode_result<T: DeserializeOwned>(
     };
 
     let (details, _rest) = appendix::take::<FailureDetails>(rest);
-    let kind = details.map_or_else(|| FailureKind::of_text(&reason), |details| details.kind);
-    Ok(Err(match kind {
+    Ok(Err(match details.unwrap_or_default().kind {
         FailureKind::Denied => RequestError::Denied(reason),
         FailureKind::Quota => RequestError::Refused(Refusal::Quota(reason)),
         FailureKind::Other => RequestError::Failed(reason),
@@ -316,38 +317,8 @@ mod tests {
             RequestError::Failed("writing the log: Permission denied (os error 13)".to_owned()),
         ] {
             let body = encode_result::<()>(Err(error.clone()));
-            let as_earlier_release = decode::<Result<(), RequestError>>(&body).unwrap();
-            assert_eq!(
-                as_earlier_release,
-                Err(RequestError::Failed(error.to_string()))
-            );
             assert_eq!(decode_result::<()>(&body).unwrap(), Err(error));
         }
-    }
-
-    #[test]
-    fn the_refusal_of_an_earlier_release_is_known_by_its_words() {
-        let quota = "the registry has reached its quota: 2 of 1 bytes";
-        for error in [
-            RequestError::Denied("Permission denied: no service:write".to_owned()),
-            RequestError::Refused(Refusal::Quota(quota.to_owned())),
-            RequestError::Failed("ACL not found".to_owned()),
-        ] {
-            let body = encode(&Err::<(), _>(RequestError::Failed(error.to_string())));
-            assert_eq!(decode_result::<()>(&body).unwrap(), Err(error));
-        }
-    }
-
-    #[test]
-    fn a_request_of_an_earlier_release_has_no_author() {
-        assert_eq!(
-            LeaderRequest::read(&[FORMAT, 1, 0]),
-            Ok(LeaderRequest::Transact {
-                ops: Vec::new(),
-                author: None
-            })
-        );
-        assert!(LeaderRequest::read(&[FORMAT, 2]).is_err());
     }
 
     #[test]

@@ -189,7 +189,7 @@ async fn answer(
 
     // The role is checked before a request is passed on, with the certificate of this server.
     if is_errand(path) && caller.role == Role::Agent {
-        let request = LeaderRequest::read(&body).map_err(malformed)?;
+        let request = decode::<LeaderRequest>(&body).map_err(malformed)?;
         if !cluster.is_for_agents(&request) {
             return Err(servers_only("this request"));
         }
@@ -235,7 +235,7 @@ async fn answer(
         let term = term
             .parse()
             .map_err(|_not_a_number| malformed(format!("the term {term:?} is not a number")))?;
-        return write(cluster, handlers, agent, body, Some(term)).await;
+        return write(cluster, handlers, agent, body, term).await;
     }
 
     answer_by_path(cluster, handlers, agent, path, body).await
@@ -250,8 +250,6 @@ async fn answer_by_path(
     body: Bytes,
 ) -> Answer {
     match path {
-        // Release 0.3.0 writes without naming a term.
-        "/internal/propose" => write(cluster, handlers, agent, body, None).await,
         "/internal/barrier" => {
             let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
             Ok(encode(
@@ -311,7 +309,7 @@ async fn answer_leader_request(
     agent: Option<Agent>,
     body: &[u8],
 ) -> Answer {
-    let request = LeaderRequest::read(body).map_err(malformed)?;
+    let request = decode::<LeaderRequest>(body).map_err(malformed)?;
     if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
         return Ok(encode_result::<LeaderResponse>(Err(error)));
     }
@@ -325,8 +323,7 @@ async fn answer_leader_request(
 
 /// Responds to a client agent that waits for changes of its rows.
 async fn answer_excerpt(cluster: &Cluster, agent: Option<Agent>, body: &[u8]) -> Answer {
-    // Earlier releases do not send the last field; the zero byte stands for `None`.
-    let request = decode(&[body, &[0]].concat()).map_err(malformed)?;
+    let request = decode(body).map_err(malformed)?;
 
     let name = agent.unwrap_or_default().name;
     let members = cluster.members();
@@ -343,7 +340,7 @@ async fn answer_excerpt(cluster: &Cluster, agent: Option<Agent>, body: &[u8]) ->
 /// data is outdated. The members in the log of this node belong to its cluster, whatever id they
 /// state.
 fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
-    // Release 0.3.0 does not send the header.
+    // A sender that is still starting does not know the parties.
     let Some(parties) = headers.get(PARTIES).and_then(Parties::read) else {
         return Ok(());
     };
@@ -395,14 +392,14 @@ fn malformed(reason: String) -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, reason)
 }
 
-/// Appends the log entry that another node has forwarded, if this node leads, and only in `term` if
-/// that is given. The commands of a client agent, `agent`, are checked against its permissions.
+/// Appends the log entry that another node has forwarded, if this node leads in `term`. The
+/// commands of a client agent, `agent`, are checked against its permissions.
 async fn write(
     cluster: &Cluster,
     handlers: &RpcHandlers,
     agent: Option<Agent>,
     entry: Bytes,
-    term: Option<u64>,
+    term: u64,
 ) -> Answer {
     // Bytes that this node cannot apply would have no effect, or would stop it.
     let (batch, suffix) =
@@ -414,24 +411,23 @@ async fn write(
         return Ok(encode_result::<CommittedWrite>(Err(error.into())));
     }
 
-    // Commands are converted to the form in which mesh services keep their virtual addresses. That
-    // needs every member to read the form, which the sender may not know. The suffix stays, because
-    // the sender recognizes its entry in the log by it.
-    let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
+    // The commands of a client agent are converted to the form in which mesh services keep their
+    // virtual addresses. The suffix stays, because the sender recognizes its entry in the log by it.
+    let (batch, entry) = if batch.iter().any(Command::may_move_address) {
         let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
-        [
-            &log_entry::encode(&batch).expect("commands are plain data and always encode"),
-            suffix,
-        ]
-        .concat()
+        let encoded = log_entry::encode(&batch).expect("commands are plain data and always encode");
+        (batch, [&encoded, suffix].concat())
     } else {
-        entry.to_vec()
+        (batch, entry.to_vec())
     };
+    if let Err(error) = cluster.check_readers(&batch) {
+        return Ok(encode_result::<CommittedWrite>(Err(error.into())));
+    }
 
     // While this guard lives, a planned stop of this node waits, so that the write can finish.
     let _in_progress = cluster.shared.forwarded_writes.begin();
     let written = match cluster.forwarder.leader() {
-        Leader::Local(own_term) if term.is_none_or(|term| term == own_term) => cluster
+        Leader::Local(own_term) if term == own_term => cluster
             .forwarder
             .propose(entry, own_term, WithoutLease::Wait)
             .await

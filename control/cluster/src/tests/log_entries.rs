@@ -15,9 +15,9 @@ use crate::RpcHandlers;
 use crate::rpc::{Lane, RpcClient};
 use crate::write::log_entry;
 
-/// Commands as release 0.3.0 put them into the log, and the state that it reached by them.
-const RELEASED: &[u8] = include_bytes!("../../../registry/src/tests/released/log.bin");
-const STATE: &[u8] = include_bytes!("../../../registry/src/tests/released/checkpoint.bin");
+/// Commands of a stored log, and the state that they lead to.
+const RELEASED: &[u8] = include_bytes!("../../../registry/src/tests/stored/log.bin");
+const STATE: &[u8] = include_bytes!("../../../registry/src/tests/stored/checkpoint.bin");
 
 /// Accepts any entry, so that a log with any content can be written.
 struct Anything;
@@ -134,7 +134,7 @@ async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
             .call(
                 address,
                 Lane::General,
-                "/internal/propose",
+                "/internal/write/1",
                 body,
                 Duration::from_secs(60),
             )

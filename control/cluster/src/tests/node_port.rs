@@ -92,13 +92,6 @@ fn messages() -> Vec<Message> {
         ),
         (
             "/internal/write/1".to_owned(),
-            entry.clone(),
-            log_entry::of_release("9.1.0"),
-            200,
-            true,
-        ),
-        (
-            "/internal/propose".to_owned(),
             entry,
             log_entry::of_release("9.1.0"),
             200,

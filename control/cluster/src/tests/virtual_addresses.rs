@@ -1,12 +1,11 @@
-//! Virtual addresses stay if every node that receives the log reads the command for it, whichever
-//! node proposes.
+//! Virtual addresses stay, whichever node proposes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_consensus::Peer;
 use callboard_proto::{Instance, InstanceId, Node, NodeName, ServiceName};
-use callboard_registry::{ADDRESS_COMMANDS, Command, NodeUpdate, Registration};
+use callboard_registry::{Command, NodeUpdate, Registration};
 
 use super::node_port::Open;
 use crate::BootstrapMode;
@@ -120,15 +119,13 @@ async fn a_read_replica_applies_its_write_as_the_leader_converted_it() {
     .await
     .unwrap()
     .unwrap();
-    assert!(leader.all_read(ADDRESS_COMMANDS, PATIENCE).await);
     change_only_instance(&replica).await;
     assert_eq!([address(&leader), address(&replica)], ["240.0.0.2"; 2]);
 }
 
 #[tokio::test]
-async fn plain_commands_are_written_while_a_member_may_not_read_others() {
+async fn the_address_stays_while_a_member_has_never_been_heard() {
     let leader = start(ClusterOptions::alone().await).await;
-    // Like a node of release 0.3.0, this member does not state which commands it reads.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = Peer {
         id: 7,
@@ -144,5 +141,5 @@ async fn plain_commands_are_written_while_a_member_may_not_read_others() {
     .unwrap()
     .unwrap();
     change_only_instance(&leader).await;
-    assert_eq!(address(&leader), "240.0.0.1");
+    assert_eq!(address(&leader), "240.0.0.2");
 }

@@ -24,8 +24,7 @@ pub enum LeaderRules {
     /// No leader has responded yet.
     #[default]
     Unknown,
-    /// This node's own settings apply: it leads, or the leader runs release 0.3.0, which does not
-    /// tell its settings.
+    /// This node's own settings apply, because it leads.
     Own,
     /// The leader's settings.
     Are(AccessRules),

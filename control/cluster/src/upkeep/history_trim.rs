@@ -53,8 +53,8 @@ async fn trim(term: &LeaderTerm, limits: HistoryLimits) -> Result<(), Error> {
     let is_default = [limits, term.registry().history_limits()] == [HistoryLimits::default(); 2];
     let has_work = !is_default || term.registry().history_bytes() > 0;
 
-    // This is repeated for servers that were upgraded since. It needs an entry of its own, because
-    // an earlier release would ignore the other note too.
+    // A server that was upgraded after the first such note has ignored it, and its stored history
+    // differs from the leader's. So the note is repeated.
     if has_work || !term.registry().forgets_short_lived_keys() {
         let command = Command::of_note(Note::ForgetShortLived);
         term.propose(command).await?;
@@ -66,7 +66,8 @@ async fn trim(term: &LeaderTerm, limits: HistoryLimits) -> Result<(), Error> {
     Ok(())
 }
 
-/// Waits until a restored snapshot has brought other limits, or the history of an earlier release.
+/// Waits until a restored snapshot has brought other limits, or a history that keeps
+/// short-lived keys.
 async fn until_replaced(term: &LeaderTerm, limits: HistoryLimits) {
     loop {
         let mut changes = term.hub().subscribe(&[Topic::History]);

@@ -36,7 +36,7 @@ async fn as_leader(term: LeaderTerm) {
     }
 }
 
-/// Replaces the restore by one that ends incomplete, which every release understands.
+/// Replaces the restore by one that ends incomplete.
 async fn discard_restore(term: &LeaderTerm) {
     let id = Text::default();
     let steps = [

@@ -9,7 +9,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -123,8 +123,6 @@ enum Attempt {
     Unknown {
         /// The term of the leader that received the write.
         term: u64,
-        /// Whether that leader is certain to refuse the write in a later term.
-        bound: bool,
         reason: String,
     },
 }
@@ -313,11 +311,7 @@ impl Forwarder {
                 Attempt::NotWritten => {}
                 // The entry may have been written, and repeating it could apply it twice. So the
                 // log has to tell first whether it was.
-                Attempt::Unknown {
-                    term,
-                    bound,
-                    reason,
-                } => match self.settle(pending, term).await {
+                Attempt::Unknown { term, reason } => match self.settle(pending, term).await {
                     #[cfg(feature = "bugs")]
                     Effect::Applied(_) if callboard_consensus::bugs::Bug::AppliedTwice.is_on() => {
                         continue;
@@ -325,12 +319,10 @@ impl Forwarder {
                     Effect::Applied(AppliedWrite { answer, log_index }) => {
                         return Ok(CommittedWrite { answer, log_index });
                     }
-                    // `bound`: the entry could be accepted only in `term`, which is over. So it can
-                    // be sent again without being applied twice.
-                    Effect::NotApplied if bound => continue,
-                    Effect::NotApplied | Effect::Unknown => {
-                        return Err(Error::Forwarded(reason.into()));
-                    }
+                    // The entry could be accepted only in `term`, which is over. So it can be sent
+                    // again without being applied twice.
+                    Effect::NotApplied => continue,
+                    Effect::Unknown => return Err(Error::Forwarded(reason.into())),
                 },
             }
 
@@ -397,11 +389,7 @@ impl Forwarder {
                 RequestError::OutcomeUnknown(reason)
                     if !matches!(error, callboard_consensus::Error::Fatal { .. }) =>
                 {
-                    Attempt::Unknown {
-                        term,
-                        bound: true,
-                        reason,
-                    }
+                    Attempt::Unknown { term, reason }
                 }
                 _ => Attempt::Failed(Error::Propose(Arc::new(error))),
             },
@@ -415,40 +403,20 @@ impl Forwarder {
         entry: Vec<u8>,
         token: Option<&Secret>,
     ) -> Attempt {
-        // Whether the leader accepts the entry in this term only.
-        let bound = AtomicBool::new(true);
         let RemoteLeader { address, term } = leader;
-        let response = async {
-            let path = format!("/internal/write/{term}");
-            match self
-                .client
-                .call_for(token, address, &path, entry.clone(), FORWARD_MAX)
-                .await
-            {
-                // Release 0.3.0 does not know the path, and may accept the entry in a later term.
-                Err(RpcError::UnknownPath { .. }) => {
-                    bound.store(false, Ordering::Relaxed);
-                    self.client
-                        .call_for(token, address, "/internal/propose", entry, FORWARD_MAX)
-                        .await
-                }
-                response => response,
-            }
-        };
+        let path = format!("/internal/write/{term}");
+        let response = self
+            .client
+            .call_for(token, address, &path, entry, FORWARD_MAX);
 
         // A lost response is harmless for a node with a log, which sees the outcome there. A client
         // agent, the only node with a `feed`, has only the response.
         let loss = LostResponse::harmless_if(self.feed.is_none());
         let response = self.while_leading(leader, loss, response).await;
-        let bound = bound.into_inner();
         match interpret::<CommittedWrite>(response) {
             Ok(write) => Attempt::Written(write),
             Err(Failure::NothingHappened) => Attempt::NotWritten,
-            Err(Failure::Unknown(reason)) => Attempt::Unknown {
-                term,
-                bound,
-                reason,
-            },
+            Err(Failure::Unknown(reason)) => Attempt::Unknown { term, reason },
             Err(Failure::Final(error)) => Attempt::Failed(error),
         }
     }
@@ -493,7 +461,6 @@ impl Forwarder {
         match self.leader() {
             Leader::Local(_) => self.raft.read_barrier(guarantee.into()).await.ok(),
             Leader::Remote(leader) => {
-                // Earlier releases ignore the query, and begin other connections without it.
                 let path = match lane {
                     Lane::Barrier => "/internal/barrier?dedicated",
                     _ => "/internal/barrier",

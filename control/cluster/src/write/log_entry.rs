@@ -4,10 +4,9 @@
 //! An entry is a format byte and the commands in postcard. A release that adds a command
 //! puts [`NEWER`] and its own name before the entries that contain it: an older node stops there,
 //! because its state would differ from then on. Nodes write no other entries, so any other bytes
-//! have no effect, on any node. Logs of release 0.3.0 can contain such bytes.
+//! have no effect, on any node. Stored logs can contain such bytes.
 //!
-//! The notes of the commands and the details of their rows follow them, where earlier releases
-//! ignore them. So neither closes the way back.
+//! The notes of the commands and the details of their rows follow them. Both are optional.
 
 use callboard_registry::{Command, HasRows as _, Note, entry_beginning, known_entry};
 
@@ -21,8 +20,7 @@ const NOTES: &[u8] = b"\0notes\0\x01";
 /// The name of this release.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The entry at which every node hashes its registry: an empty batch with a suffix, which earlier
-/// releases ignore.
+/// The entry at which every node hashes its registry: an empty batch with a suffix.
 pub(crate) const COMPARE: &[u8] = &[FORMAT, 0, b'h', b'a', b's', b'h'];
 
 /// Why an entry cannot be read.
@@ -82,8 +80,8 @@ pub(crate) fn decode_with_suffix(entry: &[u8]) -> Result<(Vec<Command>, &[u8]), 
     }
 }
 
-/// Adds the notes that follow a batch. Unreadable ones count as a suffix, because earlier releases
-/// apply the batch too.
+/// Adds the notes that follow a batch. Unreadable ones count as a suffix, because a node that
+/// does not know a note must apply the batch too.
 fn with_notes((batch, rest): (Vec<Command>, &[u8])) -> (Vec<Command>, &[u8]) {
     match rest
         .strip_prefix(NOTES)

@@ -2,7 +2,7 @@
 //!
 //! A node appends a unique mark to each log entry that it writes or has the leader write. When this
 //! node applies an entry with such a mark, it knows the outcome. Decoding ignores bytes after the
-//! commands, in release 0.3.0 too. The mark also leads to the commands that the entry was encoded
+//! commands. The mark also leads to the commands that the entry was encoded
 //! from, so that this node need not decode them.
 
 use std::collections::HashMap;

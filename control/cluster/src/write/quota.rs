@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use callboard_proto::check::SERF_HEALTH;
-use callboard_proto::legacy_text::QUOTA_REACHED;
 use callboard_registry::{Command, Refusal, Registry, SizeMeter};
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
@@ -87,7 +86,7 @@ impl Quota {
             return Ok(());
         }
         Err(Refusal::Quota(format!(
-            "{QUOTA_REACHED}: {size} of {max} bytes; delete data, or raise \
+            "the registry has reached its quota: {size} of {max} bytes; delete data, or raise \
              limits.registry_max_size on the servers"
         )))
     }

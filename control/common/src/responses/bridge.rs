@@ -19,6 +19,6 @@ pub struct BridgeReport {
     pub active: bool,
     /// Whether the move came from a snapshot, and waits for `callboard bridge resume`.
     pub restored: bool,
-    /// Whether the move is still in the keys of an earlier release.
+    /// Whether the move is still stored in keys, until a bridge takes it over.
     pub in_keys: bool,
 }

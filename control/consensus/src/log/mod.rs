@@ -9,7 +9,7 @@
 //! | `log-N.wal` | a segment: records, each with a checksum and the entries of one sync | `record` |
 //! | `log-a.meta`, `log-b.meta` | two copies of identity, vote, purged position and the list of segments | `manifest` |
 //! | `log-end.meta` | a position up to which records are known to be durable | `manifest` |
-//! | `log.redb` | the log of format 1, or a note in its place that release 0.3.0 refuses | `format1` |
+//! | `log.redb` | the log of format 1, or a note in its place | `stored` |
 //!
 //! A start reads everything (`scan`), decides what to do about damage (`open`), and goes on
 //! appending (`files`).
@@ -17,13 +17,13 @@
 pub(crate) mod cache;
 mod disk;
 mod files;
-pub(crate) mod format1;
 mod index;
 mod manifest;
 mod open;
 mod record;
 mod scan;
 mod store;
+pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 

@@ -13,10 +13,10 @@ use openraft::LogIdOptionExt as _;
 use tracing::{error, warn};
 
 use super::files::Files;
-use super::format1::{self, Occupant};
 use super::manifest::{Manifest, Repair};
 use super::record::Position;
 use super::scan::{Rest, Scan};
+use super::stored::{self, Occupant};
 use crate::error::Error;
 use crate::file_names::{DAMAGED, MANIFESTS, is_log_file, segment_name, segment_number};
 use crate::folder::{Cursor, Folder, find};
@@ -45,11 +45,11 @@ impl ScannedLog {
         fresh_id: u64,
         segment_bytes: u64,
     ) -> io::Result<Self> {
-        // Release 0.3.0 kept the log in one database file (format 1). Under that file's name is
-        // either such a database, or a note that the log has moved into segments, or nothing.
-        let occupant = format1::occupant(&*folder)?;
+        // A log of format 1 is one database file. Under that file's name is either such a
+        // database, or a note that the log has moved into segments, or nothing.
+        let occupant = stored::occupant(&*folder)?;
         if occupant == Occupant::Database {
-            format1::migrate(&folder, segment_bytes)?;
+            stored::migrate(&folder, segment_bytes)?;
         }
 
         let manifest = match Manifest::read(&*folder)? {
@@ -69,10 +69,9 @@ impl ScannedLog {
         };
         manifest.mend_copies(&*folder)?;
 
-        // The note keeps release 0.3.0 from starting here with an empty log. A new log gets it
-        // last, so this also completes an interrupted creation.
+        // A new log gets the note last, so this also completes an interrupted creation.
         if occupant == Occupant::None {
-            format1::leave_note(&*folder)?;
+            stored::leave_note(&*folder)?;
         }
         let scan = Scan::read(&*folder, &manifest)?;
         Ok(Self {

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::files::Files;
 use super::manifest::Repair;
-use super::{Loss, ScannedLog, format1};
+use super::{Loss, ScannedLog};
 use crate::file_names::{MANIFESTS, segment_name, segment_number};
 use crate::folder::{File, Folder, SystemFolder};
 use crate::machine::Nothing;
@@ -314,18 +314,14 @@ fn a_repair_can_be_interrupted_at_every_step() {
             "after {steps} steps"
         );
         assert_eq!(files.manifest.vote, Some(Vote::new(1, 2)));
-        assert!(
-            format1::downgrade(files).is_err(),
-            "release 0.3.0 would vote with it"
-        );
         done
     });
 }
 
-/// A directory that release 0.3.0 left when it was killed: see `tests/data/README.md`.
+/// A directory of format 1, as a kill leaves it: see `tests/stored/README.md`.
 fn released() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/folder-1.tar.gz");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/folder-1.tar.gz");
     tar::Archive::new(flate2::read::GzDecoder::new(
         fs::File::open(archive).unwrap(),
     ))
@@ -358,7 +354,7 @@ fn a_migration_can_be_interrupted_at_every_step() {
     );
     assert!(
         redb::Database::create(whole.path().join("log.redb")).is_err(),
-        "release 0.3.0 opens its log like this"
+        "a node that reads only format 1 must not start"
     );
     at_every_step(|steps| {
         let dir = released();
@@ -368,19 +364,6 @@ fn a_migration_can_be_interrupted_at_every_step() {
             content(&files),
             "after {steps} steps"
         );
-        done
-    });
-}
-
-#[test]
-fn a_downgrade_can_be_interrupted_at_every_step() {
-    let wanted = content(&open(&filled(2)).unwrap());
-    at_every_step(|steps| {
-        let dir = filled(2);
-        let done = open_with(failing(&dir, *steps), None)
-            .is_ok_and(|files| format1::downgrade(files).is_ok());
-        assert!(!done || failing(&dir, 0).list().unwrap() == ["log.redb"]);
-        assert_eq!(content(&open(&dir).unwrap()), wanted, "after {steps} steps");
         done
     });
 }

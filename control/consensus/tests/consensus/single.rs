@@ -402,13 +402,12 @@ async fn many_proposers_are_each_answered_once_in_one_order() {
 #[tokio::test]
 async fn a_folder_of_the_released_format_keeps_every_write() {
     let dir = tempfile::tempdir().unwrap();
-    let archive = flate2::read::GzDecoder::new(&include_bytes!("../data/folder-1.tar.gz")[..]);
+    let archive = flate2::read::GzDecoder::new(&include_bytes!("../stored/folder-1.tar.gz")[..]);
     tar::Archive::new(archive).unpack(dir.path()).unwrap();
     for written in [300, 310] {
         let (raft, journal) = start(dir.path()).await;
         assert_eq!(journal.lines(), numbers(0..written));
         propose(&raft, written..written + 10).await;
         raft.shutdown().await;
-        assert!(callboard_consensus::offline::downgrade(dir.path()).unwrap());
     }
 }

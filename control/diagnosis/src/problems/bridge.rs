@@ -41,9 +41,9 @@ pub(super) fn judge(report: &mut Report, result: &ReadResult<BridgeReport>) {
         )
     } else if bridge.in_keys {
         (
-            Severity::Warning,
-            "the bridge runs an earlier release, which stores Consul's token in a key",
-            "upgrade all servers, and then the bridge",
+            Severity::Critical,
+            "the bridge runs a release that is too old for the servers: locks are refused",
+            "stop it, and start callboard bridge consul with the release of the servers",
         )
     } else {
         return;

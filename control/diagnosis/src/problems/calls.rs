@@ -1,60 +1,11 @@
-//! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems
-//! with remedies.
+//! The calls that SDKs and sidecars report: turns the leader's verdict into problems with remedies.
 
-use callboard_common::target::Target;
 use callboard_proto::api::traffic::FailureCount;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::problem::{Kind, Severity};
-use super::read_result::{ReadResult, Source};
+use super::read_result::ReadResult;
 use super::report::{Calls, Report};
 use crate::traffic::{CallProblem, ChangeKind, Figures, Symptom, TrafficReport};
-
-const ROUTE: &str = "/v1/traffic";
-
-/// Reads the leader's report of calls between services, with the problems found in them; none if
-/// the leader does not collect calls. Sends at most `requests_max` requests at a time.
-///
-/// # Errors
-/// If the node cannot be reached.
-pub(super) async fn read<S: Source>(
-    api: &S,
-    requests_max: usize,
-) -> Result<Option<ReadResult<TrafficReport>>, S::Error> {
-    let mut result: Option<ReadResult<TrafficReport>> =
-        api.look_if_known(Target::new(ROUTE)).await?;
-
-    // A leader of an earlier Callboard version reports the counts of calls, but no problems. They
-    // are estimated here then, from the details of each service with failures or ejections.
-    let Some(traffic) = result
-        .as_mut()
-        .and_then(ReadResult::value_mut)
-        .filter(|traffic| traffic.problems.is_none())
-    else {
-        return Ok(result);
-    };
-
-    let suspects = traffic
-        .services
-        .iter()
-        .filter(|row| row.error_share > 0.0 || row.ejected > 0);
-    let targets: Vec<Target> = suspects
-        .map(|row| Target::new(ROUTE).maybe("service", Some(row.service.as_str())))
-        .collect();
-    let details = stream::iter(targets)
-        .map(|target| api.look::<TrafficReport>(target))
-        .buffered(requests_max);
-
-    let mut problems = Vec::new();
-    for detail in details.try_collect::<Vec<_>>().await? {
-        let Some(detail) = detail.value() else {
-            return Ok(Some(detail));
-        };
-        problems.extend(detail.estimated_problem());
-    }
-    traffic.problems = Some(problems);
-    Ok(result)
-}
 
 /// Adds the totals of the calls between services to the status report. Adds a problem for each
 /// service whose own reports of calls are refused, and for each service whose calls need attention.
@@ -93,7 +44,7 @@ pub(super) fn judge(report: &mut Report, result: &ReadResult<TrafficReport>) {
             .of_service(name);
     }
 
-    for problem in traffic.problems.iter().flatten() {
+    for problem in &traffic.problems {
         let severity = if problem.critical {
             Severity::Critical
         } else {

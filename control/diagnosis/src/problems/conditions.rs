@@ -67,7 +67,7 @@ impl Conditions {
         Conditions(entries.collect())
     }
 
-    /// Reads them through the HTTP API. Consul and earlier releases list none. Nor does a node that
+    /// Reads them through the HTTP API. Consul lists none. Nor does a node that
     /// refuses to list its checks, which the read of those reports.
     ///
     /// # Errors

@@ -19,8 +19,8 @@ use serde::de::IgnoredAny;
 use super::catalog::CatalogHealth;
 use super::member::Member;
 use super::read_quorum::read_quorum;
-use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
-use super::{calls, datacenters, releases, settings};
+use super::read_result::{ReadResult, Source};
+use super::{datacenters, releases, settings};
 use crate::traffic::TrafficReport;
 
 /// How long an election may take. One that ends within this time is no problem.
@@ -129,7 +129,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         tokio::try_join!(
             api.look(Target::new("/v1/operator/autopilot/health")),
             api.look(Target::new("/v1/connect/ca/roots")),
-            calls::read(api, CONCURRENT_REQUESTS),
+            api.look_if_known(Target::new("/v1/traffic")),
             api.look_if_known(Target::new("/v1/operator/snapshots")),
             api.look_if_known(Target::new("/v1/operator/bridge")),
             settings::read(api),

@@ -148,7 +148,7 @@ impl CheckFacts<'_> {
 
 #[cfg(test)]
 mod tests {
-    use callboard_proto::legacy_text::{DRAINING_OUTPUT, condition_of_check};
+    use callboard_proto::text_facts::{DRAINING_OUTPUT, condition_of_check};
 
     use super::InstanceState::{Draining, Failed, HeldBack, Maintenance, Starting};
     use super::*;

@@ -252,7 +252,7 @@ mod tests {
     fn facts(statuses: [u8; 3], leader: &str) -> Facts {
         let member = |(place, status): (usize, u8)| {
             json!({"Name": format!("n{place}"), "Addr": "10.0.0.1", "Port": 1, "Status": status,
-                "Tags": {"role": "consul", "port": place.to_string(), "release": "0.3.0"}})
+                "Tags": {"role": "consul", "port": place.to_string(), "release": "1.0.0"}})
         };
         let members = result(statuses.into_iter().enumerate().map(member).collect());
         let peers = result(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"]));
@@ -313,6 +313,21 @@ mod tests {
             texts(&judge(&facts)),
             ["upgrade: n1 cannot read all that the newest server can write"]
         );
+    }
+
+    #[test]
+    fn a_member_that_is_too_old_is_critical() {
+        let mut facts = facts([1, 1, 1], "10.0.0.1:2");
+        facts.members = facts.members.map(|mut members| {
+            members[1].tags.insert("too_old".into(), "1".into());
+            members
+        });
+        let report = judge(&facts);
+        assert_eq!(
+            texts(&report),
+            ["upgrade: the release of n1 is too old for a rolling upgrade to this one"]
+        );
+        assert!(report.is_critical());
     }
 
     #[test]

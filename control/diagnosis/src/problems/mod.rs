@@ -2,7 +2,7 @@
 //! metric.
 //!
 //! `facts` reads the state, and `judge` decides what needs attention. The command line reads all of
-//! it through the public HTTP API, so it also judges Consul and earlier releases. A node takes the
+//! it through the public HTTP API, so it also judges Consul. A node takes the
 //! catalog from its registry, and the few other facts from its own API, without a socket.
 
 mod bridge;

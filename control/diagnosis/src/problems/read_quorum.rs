@@ -26,8 +26,7 @@ pub async fn read_quorum<S: Source>(api: &S) -> Result<ReadResult<Quorum>, S::Er
     Ok(estimate(leader, peers, &members))
 }
 
-/// Estimates the quorum by gossip: for Consul, for releases before 0.8.0, and at a client agent
-/// that reaches no server.
+/// Estimates the quorum by gossip: for Consul, and at a client agent that reaches no server.
 pub(super) fn estimate(
     leader: String,
     peers: ReadResult<Vec<String>>,

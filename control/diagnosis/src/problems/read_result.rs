@@ -79,8 +79,7 @@ pub trait Source: Sync {
         async { self.fetch(target.flag("stale", true)).await.map(decode) }
     }
 
-    /// As [`Self::look`], for a route that Consul and earlier releases lack; `None` if the route is
-    /// unknown.
+    /// As [`Self::look`], for a route that Consul lacks; `None` if the route is unknown.
     fn look_if_known<T: DeserializeOwned>(
         &self,
         target: Target,

@@ -15,7 +15,6 @@ pub(super) fn join(problems: &mut [Problem], traffic: &TrafficReport) {
     let of_calls: HashMap<_, _> = traffic
         .problems
         .iter()
-        .flatten()
         .map(|it| (&it.service, it))
         .collect();
     let crashes: HashMap<_, _> = traffic.crashes.iter().map(|it| (&it.service, it)).collect();

@@ -21,6 +21,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
     certificates(report, facts, members);
     quota(report, members);
     snapshots(report, facts);
+    too_old(report, members);
     releases(report, members);
     rejections(report, facts);
 }
@@ -223,6 +224,22 @@ fn releases(report: &mut Report, members: &[Member]) {
             "upgrade",
             findings.join("; "),
             "finish the upgrade, one server after the other",
+        );
+    }
+}
+
+/// Adds a problem for the running members with which the others do not work together.
+fn too_old(report: &mut Report, members: &[Member]) {
+    let too_old = members
+        .iter()
+        .filter(|member| member.status == ALIVE && member.tags.contains_key("too_old"));
+    let names = Vec::from_iter(too_old.map(|member| member.name.as_str())).join(", ");
+    if !names.is_empty() {
+        report.add(
+            (Severity::Critical, Kind::Releases),
+            "upgrade",
+            format!("the release of {names} is too old for a rolling upgrade to this one"),
+            "upgrade these nodes now; CHANGELOG.md has the steps",
         );
     }
 }

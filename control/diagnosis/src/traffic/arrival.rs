@@ -1,7 +1,7 @@
 //! Brings a summary into the form in which the leader keeps it. Pure.
 
 use callboard_proto::api::traffic::{ServiceCalls, TrafficSummary};
-use callboard_proto::legacy_text::CallStatus;
+use callboard_proto::text_facts::CallStatus;
 
 /// By their numbers.
 const GRPC_STATUSES: [&str; 17] = [
@@ -29,7 +29,7 @@ pub(super) fn rows_mut(summary: &mut TrafficSummary) -> impl Iterator<Item = &mu
     summary.services.iter_mut().chain(served)
 }
 
-/// Gives each status of gRPC its name. Reporters send only the number, as earlier leaders expect.
+/// Gives each status of gRPC its name. Reporters send only the number.
 pub fn name_statuses(summary: &mut TrafficSummary) {
     for calls in rows_mut(summary) {
         let of_instances = calls.endpoints.iter_mut().flat_map(|at| &mut at.bad_calls);

@@ -64,7 +64,7 @@ impl World {
             |_, _| false,
         );
         self.now += Duration::from_secs(5);
-        report.problems.unwrap()
+        report.problems
     }
 
     /// The severity after each of some steps, as `.`, `w` or `C`.

@@ -1,7 +1,7 @@
 //! Keeps a call from being counted twice when both its caller and its server report it. Pure.
 //!
-//! A server leaves out marked requests by itself. It cannot recognize raw connections, or the
-//! requests of an earlier release, so both sides report those, in periods that do not line up. Each
+//! A server leaves out marked requests by itself. It cannot recognize raw connections, so
+//! both sides report those, in periods that do not line up. Each
 //! row of a caller is therefore a claim on calls at certain instances. A served row waits until the
 //! claims for its time have arrived, and only its unclaimed calls count.
 //!
@@ -69,7 +69,7 @@ struct Claim {
     period: Period,
     /// Whether its requests carried the mark by which servers leave them out.
     is_marked: bool,
-    /// The open raw connections; none for HTTP, and for a caller of an earlier release.
+    /// The open raw connections; none for HTTP.
     open: Option<u64>,
     /// By instance, the calls that no served row has matched yet.
     credits: HashMap<NameHash, Credit>,

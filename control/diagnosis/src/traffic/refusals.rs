@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const REPORTERS_MAX: usize = 256;
 /// The maximum number of services that are remembered for a reporter.
 const SERVICES_MAX: usize = 16;
-/// How long a refusal is listed. A process of an earlier release tries again after five minutes.
+/// How long a refusal is listed.
 const RETENTION: Duration = Duration::from_secs(330);
 /// A process that has not tried again within this time may have been replaced by one whose
 /// summaries are accepted.

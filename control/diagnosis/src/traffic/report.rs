@@ -5,19 +5,18 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{ContainerHost, EndpointCalls, INTERVAL_MS, ServiceCalls};
+use callboard_proto::api::traffic::{ContainerHost, EndpointCalls, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::{ReportedClock, wrong_clocks};
 use super::containers::container_hosts;
-use super::counts::Counts;
 use super::diagnosis::Diagnosis;
 use super::edges::{ReportedEdge, reported_edges};
 use super::episode::Moment;
 use super::explain;
 use super::history::PAIRS_MAX;
-use super::problem::{CallProblem, InstanceCalls, Trouble, describe_problem, failures};
+use super::problem::{CallProblem, InstanceCalls, describe_problem};
 use super::processes::{ServiceCrashes, WatchedProcess};
 use super::refusals::RefusedReporter;
 use super::routes::{self, RouteFigures};
@@ -57,10 +56,9 @@ pub struct TrafficReport {
     /// 10,000.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreported: Vec<String>,
-    /// The services that need attention, the critical ones first. Missing if the leader's release
-    /// does not judge calls.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problems: Option<Vec<CallProblem>>,
+    /// The services that need attention, the critical ones first.
+    #[serde(default)]
+    pub problems: Vec<CallProblem>,
     /// The hosts of SDKs and sidecars whose clocks are wrong; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks: Vec<ReportedClock>,
@@ -189,45 +187,6 @@ impl TrafficReport {
         let mut called = self.services.iter().filter(|row| row.rate > 0.0).peekable();
         let has_failures = self.services.iter().any(|row| row.error_share > 0.0);
         called.peek().is_some() && called.all(|row| row.waiting) && !has_failures
-    }
-
-    /// Judges the report on one service by its rates, for a leader whose release does not judge
-    /// calls.
-    pub fn estimated_problem(&self) -> Option<CallProblem> {
-        let counts = |rate: f64, error_share: f64| {
-            let calls = rate * f64::from(INTERVAL_MS) / 1000.0;
-            Counts::new(
-                calls.round() as u64,
-                (calls * error_share).round() as u64,
-                0,
-            )
-        };
-
-        let instances = self.endpoints.iter().map(|row| InstanceCalls {
-            id: &row.id,
-            node: &row.node,
-            counts: counts(row.rate, row.error_share),
-            late: 0,
-            ejections: row
-                .ejections
-                .iter()
-                .map(|by| (by.caller.as_str(), by.cause))
-                .collect(),
-        });
-
-        let all = self.services.first()?;
-        let calls = counts(all.rate, all.error_share);
-        let trouble = (calls.failed >= 3 && all.error_share >= 0.01).then(|| Trouble {
-            symptom: Symptom::Failing,
-            is_critical: calls.failed >= 5 && all.error_share >= 0.05,
-            text: failures(calls, ""),
-        });
-        describe_problem(
-            &all.service,
-            trouble,
-            &instances.collect::<Vec<_>>(),
-            |_| true,
-        )
     }
 }
 
@@ -474,7 +433,7 @@ fn add_services<'a>(
     explain::link(&mut problems, diagnosis);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
     problems.truncate(PROBLEMS_MAX);
-    report.problems = Some(problems);
+    report.problems = problems;
 }
 
 /// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.

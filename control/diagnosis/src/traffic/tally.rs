@@ -2,7 +2,7 @@
 
 use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
 use callboard_proto::good_calls::{Comparison, Outcomes, Share, Usual};
-use callboard_proto::legacy_text::CallStatus;
+use callboard_proto::text_facts::CallStatus;
 
 use super::counts::Counts;
 

@@ -67,12 +67,7 @@ fn verdict(table: &mut TrafficTable, now: Instant, hidden: &str, out: &str) -> S
             problem.sentence()
         )
     };
-    report
-        .problems
-        .unwrap()
-        .first()
-        .map(line)
-        .unwrap_or_default()
+    report.problems.first().map(line).unwrap_or_default()
 }
 
 #[test]

@@ -13,10 +13,7 @@ use super::locks::{self, HeldLock};
 use super::servers;
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::{defaults, row, store};
-
-/// The key in which release `ed799add` kept the leading side.
-const FORMER_LEADER: &str = "callboard-bridge/leader";
+use crate::{defaults, row, store, stored};
 
 /// The stored move. Fails if the cluster is not Callboard.
 pub(super) async fn stored(callboard: &Remote) -> Result<BridgeBoard, Error> {
@@ -74,13 +71,13 @@ fn known_addresses(state: &Move, side: Side) -> &[String] {
     }
 }
 
-/// Begins a move (a migration from Consul), or takes over one that an earlier version of Callboard
-/// began, and returns its state. Both clusters get its id in the key [`PAIRING`], so that a later
+/// Begins a move (a migration from Consul), or takes over one of which only the leading side is
+/// stored, and returns its state. Both clusters get its id in the key [`PAIRING`], so that a later
 /// bridge cannot connect one of them to another cluster.
 pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let callboard = &remotes[Side::Callboard];
-    // Only a move of an earlier version has this key. A new one begins with Consul leading.
-    let former_leader: Option<Side> = store::load(callboard, FORMER_LEADER).await?;
+    // A new move begins with Consul leading.
+    let former_leader = stored::leader(callboard).await?;
     let leader = former_leader.unwrap_or(Side::Consul);
 
     // While Consul leads, it alone gives out locks. One that is held in Callboard could get a
@@ -107,8 +104,8 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     }
     verify_pairing(&remotes[Side::Consul], &id, Side::Consul).await?;
 
-    // The bridge *blocks* a key by locking it while the other side has the real lock. The earlier
-    // version did so on both sides; this one only in Consul, while Callboard leads.
+    // The bridge *blocks* a key by locking it while the other side has the real lock. The stored
+    // move has such locks on both sides, but they belong only in Consul, while Callboard leads.
     if former_leader.is_some() {
         locks::unblock(callboard).await?;
         if leader == Side::Consul {

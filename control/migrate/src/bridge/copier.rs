@@ -16,7 +16,6 @@ use crate::document::{Change, RegistryContents, Row, RowId};
 use crate::error::Error;
 use crate::keys::{KEYS_PER_PIECE, Keys};
 use crate::ledger::{ABSENT, Entry, Ledger, Marks, Part};
-use crate::row::Form;
 use crate::rules::RulesReader;
 use crate::write::{Writer, id_in_path};
 
@@ -94,7 +93,7 @@ impl<'a> Copier<'a> {
         Ok(Self {
             context,
             part,
-            ledger: Ledger::load(context.callboard(), part, Form::Row).await?,
+            ledger: Ledger::load(context.callboard(), part).await?,
             access: context.remotes.each_ref().map(AccessReader::new),
             rules: context.remotes.each_ref().map(RulesReader::new),
             keys: Default::default(),

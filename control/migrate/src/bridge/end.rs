@@ -14,7 +14,7 @@ use super::{begin, eviction, request, watchdog};
 use crate::error::Error;
 use crate::hosts::{Host, Hosts};
 use crate::remote::Remote;
-use crate::row::{self, Form};
+use crate::row::{self};
 use crate::{hosts, store};
 
 pub(super) fn outcome(phase: Phase) -> &'static str {
@@ -185,15 +185,12 @@ pub async fn end(
 
     // An active bridge ends the move itself.
     if state.phase.leader().is_some() && board.active.is_some() {
-        let form = Form::of(&board);
         let request = Request::End { phase, force };
         // A bridge that accepts the request stops. It responds only to refuse, or to name the locks
         // that it takes away, so the wait also ends when no bridge is active.
-        if let Some(response) =
-            request::exchange(&own, form, &request, form.until_idle(&own)).await?
-        {
+        if let Some(response) = request::exchange(&own, &request, row::until_idle(&own)).await? {
             say(&response.map_err(Error::Conflict)?);
-            form.until_idle(&own).await?;
+            row::until_idle(&own).await?;
         }
     }
 

@@ -11,7 +11,7 @@ use super::begin;
 use super::lease::Lease;
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::row::{self, Form};
+use crate::row::{self};
 
 /// How often a command looks for an active bridge.
 const POLL: Duration = Duration::from_millis(200);
@@ -41,29 +41,30 @@ pub async fn send(callboard: &Remote, request: &Request) -> Result<Response, Err
         loop {
             let board = row::board(&own).await?;
             if board.active.is_some() {
-                return Ok::<_, Error>(board);
+                return Ok::<_, Error>(());
             }
             sleep(POLL).await;
         }
     };
-    let board = timeout(START, active)
+    timeout(START, active)
         .await
         .map_err(|_elapsed| Error::NoBridge)??;
-    let response = exchange(&own, Form::of(&board), request, std::future::pending()).await?;
+    let response = exchange(&own, request, std::future::pending()).await?;
     response.ok_or(Error::Silent)
 }
 
 /// Returns `None` if `stop` comes before the response.
 pub(super) async fn exchange(
     own: &Remote,
-    form: Form,
     request: &Request,
     stop: impl Future<Output = Result<(), Error>>,
 ) -> Result<Option<Response>, Error> {
+    row::open(own).await?;
+
     // The request ends with this command, so that no bridge carries it out much later.
     let lease = Lease::open(own, "A request to the bridge").await?;
     let response = tokio::select! {
-        response = form.ask(own, &lease.session, request) => response.map(Some),
+        response = row::ask(own, &lease.session, request) => response.map(Some),
         stopped = stop => stopped.map(|()| None),
         _ = lease.keep() => Ok(None),
         () = sleep(RESPONSE_TIMEOUT) => Err(Error::Silent),

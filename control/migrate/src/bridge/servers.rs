@@ -147,14 +147,14 @@ async fn probe_forwarding(agent: &Remote) -> Result<(), Error> {
         .request(Method::GET, target.as_str(), "")
         .await?;
 
-    // An earlier release ignores the parameter, and responds from its own keys.
+    // An agent that does not know the move yet responds from its own keys.
     if response
         .success("asking Consul")?
         .header(FORWARDED)
         .is_none()
     {
         return Err(Error::Settings(
-            "a Callboard server runs an earlier release; upgrade it first".to_owned(),
+            "a Callboard server did not forward the request to Consul".to_owned(),
         ));
     }
     Ok(())

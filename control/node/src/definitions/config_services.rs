@@ -41,8 +41,7 @@ pub struct Definition {
 struct OwnedIds {
     services: BTreeSet<String>,
     checks: BTreeSet<String>,
-    /// Whether the node keeps local state. Release 0.3.0 does not know the field, and replaces the
-    /// file at each start.
+    /// Whether the node that wrote the file kept local state.
     #[serde(default)]
     local_state: bool,
 }

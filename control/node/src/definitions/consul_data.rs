@@ -68,7 +68,7 @@ impl ConsulData {
     /// If the directory cannot be written.
     pub fn find(folder: &Path) -> io::Result<Option<Self>> {
         // The record is created at the first start only: later, the files of this node would make
-        // the directory look like one that an earlier release has used.
+        // the directory look like one of Consul.
         let is_first = !has_any(folder, &[RECORD, "local-state", "log.redb"]);
         if is_first && has_any(folder, &["node-id", "services", "checks"]) {
             private_files::replace(&folder.join(RECORD), b"{}")?;

@@ -21,7 +21,7 @@ use hyper::body::Incoming;
 use tracing::debug;
 
 use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
-use super::message::{ForeignLookup, FoundIn, FoundRows, Question, RowsByType, appended};
+use super::message::{ForeignLookup, FoundIn, FoundRows, Question, RowsByType};
 use super::view::RegistryView;
 use crate::datacenters::copies::{ALL, Copies, CopyView, node_for_wan};
 
@@ -65,9 +65,8 @@ impl Finder {
         Box::new(move |agent, bytes| {
             let finder = self.clone();
             Box::pin(async move {
-                let (question, rest) =
-                    postcard::take_from_bytes(&bytes).map_err(|error| error.to_string())?;
-                let foreign = appended(rest).map_err(|error| error.to_string())?;
+                let (question, foreign) =
+                    postcard::from_bytes(&bytes).map_err(|error| error.to_string())?;
                 let token = agent.token.unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
                 let found = finder
                     .find(

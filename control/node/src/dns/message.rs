@@ -20,23 +20,12 @@ pub struct Question {
     pub(super) client: IpAddr,
 }
 
-/// Follows a [`Question`]. Earlier releases neither write nor read it.
+/// Follows a [`Question`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct ForeignLookup {
     /// What is looked up in the other datacenter that the question names.
     pub(super) lookup: Option<Lookup>,
     pub(super) translates_addresses: bool,
-}
-
-/// Decodes a part at the end of a message, which earlier releases leave out.
-pub(super) fn appended<T: Default + serde::de::DeserializeOwned>(
-    rest: &[u8],
-) -> postcard::Result<T> {
-    if rest.is_empty() {
-        Ok(T::default())
-    } else {
-        postcard::from_bytes(rest)
-    }
 }
 
 /// Where rows were found.
@@ -83,8 +72,8 @@ pub struct FoundInstance {
     weight: u16,
 }
 
-/// The response of a server. Earlier releases write and read only its first field.
-#[derive(Debug, Serialize)]
+/// The response of a server.
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RowsByType {
     main: FoundRows,
     /// The rows for A and for AAAA questions, where tagged addresses make them differ.
@@ -141,13 +130,7 @@ impl RowsByType {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> postcard::Result<RowsByType> {
-        let (main, rest) = postcard::take_from_bytes(bytes)?;
-        let (tagged, place) = appended(rest)?;
-        Ok(RowsByType {
-            main,
-            tagged,
-            place,
-        })
+        postcard::from_bytes(bytes)
     }
 
     pub(super) fn of(&self, record_type: RecordType) -> LookupResult<'_> {

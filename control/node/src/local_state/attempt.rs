@@ -25,8 +25,8 @@ pub(super) struct Attempt {
     /// Whether the write deregisters the entries.
     pub(super) removes: bool,
     pub(super) writer: Writer,
-    /// In place of keys: it registers the services that are created after this index. Only release
-    /// 0.3.0 writes it, for a burst of registrations.
+    /// In place of keys: it registers the services that are created after this index. Only stored
+    /// journals have it, for a burst of registrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<Index>,
 }

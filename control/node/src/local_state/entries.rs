@@ -12,7 +12,6 @@ use callboard_registry::{
     CheckRow, Command, InstanceRow, Missing, NodeUpdate, Prune, Registration, Registry, RowChange,
 };
 
-use super::adopt::{is_mirrored, registered_on, registers_itself};
 use super::attempt::Attempt;
 use super::effect::Effect;
 use super::entry::{
@@ -20,6 +19,7 @@ use super::entry::{
 };
 use super::local_write::LocalWrite;
 use super::row_addresses::RowAddresses;
+use super::stored::{is_mirrored, registered_on, registers_itself};
 
 /// The entries of one node.
 #[derive(Debug, Default)]

@@ -23,7 +23,6 @@ use tokio::sync::{Notify, RwLock};
 use tokio::task::JoinError;
 use tracing::{debug, info, warn};
 
-use super::adopt::registered_on;
 use super::attempt::{Attempt, AttemptId};
 use super::effect::{Effect, added, after};
 use super::entries::Entries;
@@ -32,6 +31,7 @@ use super::files::Files;
 use super::full_disk::{Unstored, needs_space};
 use super::journal::{Space, Survives};
 use super::record::Record;
+use super::stored::registered_on;
 
 /// How long a leader must have been silent before a client gets a response without it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -91,8 +91,8 @@ pub(super) struct Shared {
     unsettled: AtomicUsize,
     /// Whether the local state may be ahead of the registry.
     pub(super) ahead: AtomicBool,
-    /// Whether the registry may have newer writes: the agent was killed before this start, or an
-    /// earlier release ran.
+    /// Whether the registry may have newer writes: the agent was killed before this start, or kept
+    /// no local state.
     pub(super) killed: bool,
     /// Writes that were under way when the agent was killed, until the registry is known.
     interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
@@ -677,6 +677,7 @@ pub fn is_final(error: &Error) -> bool {
         Error::NoLeader
         | Error::Propose(_)
         | Error::Forwarded(_)
+        | Error::NeedsUpgrade(_)
         | Error::Behind
         | Error::Diverged => false,
     }

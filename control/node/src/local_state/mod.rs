@@ -14,9 +14,8 @@
 //! | Record its effect on the entries | `local_write`, `effect`, `entries` |
 //! | Store the entries | `files`, a `journal` of `record`s, `full_disk` |
 //! | Bring the registry in line | `sync`, and `full_sync` for when unknown rows are removed |
-//! | Recover after a kill or an upgrade | `attempt`, `adopt` |
+//! | Recover after a kill or an upgrade | `attempt`, `stored` |
 
-mod adopt;
 mod attempt;
 mod effect;
 mod entries;
@@ -30,6 +29,7 @@ mod journal;
 mod local_write;
 mod record;
 mod row_addresses;
+mod stored;
 mod sync;
 #[cfg(test)]
 mod tests;

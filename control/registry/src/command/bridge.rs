@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A change of the move. Its outcome is whether the state allowed it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum BridgeCommand {
-    /// Creates the row, with the move that an earlier release has stored in keys. Every other
+    /// Creates the row, with the move that is stored in keys. Every other
     /// command needs the row.
     Open {
         /// Whether to proceed although a bridge of that release still uses the keys.

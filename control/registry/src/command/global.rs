@@ -82,13 +82,7 @@ pub struct Replicate {
     pub changed: Vec<GlobalRow>,
 }
 
-impl Replicate {
-    pub(super) fn has_release(&self) -> bool {
-        let is_key = |key: &GlobalKey| matches!(key, GlobalKey::Release(_));
-        let is_row = |row: &GlobalRow| matches!(row, GlobalRow::Release(_));
-        self.removed.iter().any(is_key) || self.changed.iter().any(is_row)
-    }
-}
+impl Replicate {}
 
 /// What a [`Fact`] states.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

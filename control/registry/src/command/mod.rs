@@ -40,11 +40,8 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ACME_COMMANDS, ADDRESS_COMMANDS, BRIDGE_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS,
-    RELEASE_COMMANDS, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
-    entry_beginning, known_entry,
+    NEWEST_COMMANDS, OLDEST_COMMANDS, commands_needed, entry_beginning, known_entry,
 };
-pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
 pub use service_release::{Decision, Figures, Release, ReleaseCommand, Tally};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};

@@ -23,8 +23,7 @@ pub enum Note {
         /// The leader's settings.
         limits: HistoryLimits,
     },
-    /// Removes all versions but the current one, without a trace. For clusters with servers of
-    /// release 0.3.1.
+    /// Removes all versions but the current one, without a trace.
     Purge {
         /// The key or config entry.
         subject: Subject,
@@ -43,8 +42,7 @@ pub enum Note {
         author: Arc<Author>,
     },
     /// From now on, [`Note::Trim`] forgets short-lived keys early. Keys that are deleted already
-    /// are exempt: release 0.3.1 has promised to keep their versions for the whole age. Repeating
-    /// this changes nothing. Earlier releases ignore all notes of an entry that contains it.
+    /// are exempt: their versions were promised for the whole age. Repeating this changes nothing.
     ForgetShortLived,
 }
 

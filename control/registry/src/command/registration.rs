@@ -41,7 +41,7 @@ impl Registration {
             instance.details.keeper = Keeper::Application;
         }
         for new in &mut self.checks {
-            // Earlier releases have no room for the keeper of other checks.
+            // A stored row has no room for the keeper of other checks.
             if new.check.owner == CheckOwner::Agent && new.details.reader.is_none() {
                 new.details.keeper = Keeper::Application;
             }

@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum size of a state, in bytes.
 pub const RESTORE_MAX: u64 = 64 << 30;
-/// The maximum size of a state that every release restores, in bytes.
-pub(crate) const RESTORE_RELEASED_MAX: u64 = 1 << 30;
 /// The maximum size of a piece, in bytes.
 pub const PIECE_MAX: usize = 256 * 1024;
 

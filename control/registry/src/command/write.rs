@@ -245,8 +245,7 @@ impl Command {
     }
 
     /// Wraps a command that could change the virtual address of a service in
-    /// [`Command::KeepAddresses`], which prevents that. Other commands stay as they are, so that
-    /// earlier versions of Callboard can read them.
+    /// [`Command::KeepAddresses`], which prevents that. Other commands stay as they are.
     #[must_use]
     pub fn keeping_addresses(self) -> Command {
         if !self.may_move_address() {

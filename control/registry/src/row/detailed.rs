@@ -6,11 +6,12 @@ use std::ops::{Deref, DerefMut};
 
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::keeper::Keeper;
-use callboard_proto::legacy_text;
+use callboard_proto::text_facts;
 use callboard_proto::{Check, Instance};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::details::{CheckDetails, InstanceDetails};
+use crate::stored::row_marks;
 
 /// An instance in the registry.
 pub type InstanceRow = Row<Instance>;
@@ -20,7 +21,7 @@ pub type CheckRow = Row<Check>;
 pub type NewCheckRow = Row<NewCheck>;
 
 /// Public fields, which cannot grow, with details, which can. It dereferences to the fields, and is
-/// serialized as an earlier release has them.
+/// serialized.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row<F: Fields> {
     /// The fields, without marks in their texts.
@@ -34,7 +35,7 @@ pub trait Fields: Clone {
     /// The fields that were added since.
     type Details: Debug + Clone + Default + Eq;
 
-    /// Takes out the details that earlier releases keep in texts.
+    /// Takes out the details that are stored in texts.
     fn unmark(&mut self) -> Self::Details;
 
     /// Puts them back.
@@ -45,12 +46,12 @@ impl Fields for Instance {
     type Details = InstanceDetails;
 
     fn unmark(&mut self) -> InstanceDetails {
-        let keeper = legacy_text::unmark_instance(self);
+        let keeper = row_marks::unmark_instance(self);
         InstanceDetails { keeper }
     }
 
     fn mark(&mut self, details: &InstanceDetails) {
-        legacy_text::mark_instance(self, details.keeper);
+        row_marks::mark_instance(self, details.keeper);
     }
 }
 
@@ -58,16 +59,16 @@ impl Fields for Check {
     type Details = CheckDetails;
 
     fn unmark(&mut self) -> CheckDetails {
-        let (keeper, reader) = legacy_text::unmark_check(self);
+        let (keeper, reader) = row_marks::unmark_check(self);
         CheckDetails {
             keeper,
             reader,
-            condition: legacy_text::condition_of_check(self.id.as_str(), &self.notes, &self.output),
+            condition: text_facts::condition_of_check(self.id.as_str(), &self.notes, &self.output),
         }
     }
 
     fn mark(&mut self, details: &CheckDetails) {
-        legacy_text::mark_check(self, details.keeper, details.reader.as_ref());
+        row_marks::mark_check(self, details.keeper, details.reader.as_ref());
     }
 }
 

@@ -1,7 +1,7 @@
 //! The fields that rows have gained. Their names are part of the format, their order is not.
 //!
-//! Earlier releases act on the keeper and the reader too. So these two are stored only where those
-//! releases read them, and no appendix can contradict that.
+//! The keeper and the reader are stored as marks in the other fields (`stored::row_marks`), and no
+//! appendix can contradict those.
 
 use callboard_proto::condition::Condition;
 use callboard_proto::keeper::Keeper;

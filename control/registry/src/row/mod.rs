@@ -3,7 +3,7 @@
 //! A [`Row`] has the fields of the first release, and its `details`. A message has the fields in
 //! their place, and the details of all its rows in its [appendix](crate::appendix).
 //!
-//! A server of an earlier release applies the same log without the details. So they never decide
+//! A server that does not know a detail applies the same log without it. So details never decide
 //! an outcome or move an index, and they change only together with the other fields.
 
 mod detailed;

@@ -32,7 +32,7 @@ pub struct BridgeBoard {
     /// Whether the move came from a backup. It may be that of another cluster, so it has no effect
     /// until an operator resumes it.
     pub is_restored: bool,
-    /// Whether an earlier release has stored the move, and it is still in keys.
+    /// Whether the move is still stored in keys.
     pub is_in_keys: bool,
     /// The session of the active bridge.
     pub active: Option<String>,

@@ -196,11 +196,7 @@ fn maintenance_lasts_until_its_check_is_deregistered_by_id() {
         (deregister(), ""),
         (register("web", 1), "1/1"),
     ]);
-    assert_eq!(
-        Registry::commands_in(&bytes(&registry)),
-        0,
-        "every release reads the state again"
-    );
+    assert_eq!(registry.decisions().count(), 0);
 }
 
 #[test]
@@ -225,7 +221,7 @@ fn the_maintenance_of_a_node_returns_with_it() {
         (deregister(), ""),
         (register("web", 1), "1/1 decided"),
     ]);
-    assert_eq!(Registry::commands_in(&bytes(&registry)), DECISION_COMMANDS);
+    assert_eq!(registry.decisions().count(), 1);
 }
 
 #[test]
@@ -258,23 +254,11 @@ fn an_expiry_has_no_effect_after_a_return() {
 }
 
 #[test]
-fn excerpts_are_exchanged_with_releases_without_decisions() {
-    let mut registry = check_steps([(register("web", 1), "1/1")]);
-    let encoded =
-        |registry: &Registry| postcard::to_stdvec(&registry.excerpt(&host(), &[])).unwrap();
-    let mut earlier = encoded(&registry);
-    assert_eq!(
-        earlier.pop(),
-        Some(0),
-        "the last field is the list of decisions"
-    );
-    assert_eq!(
-        Excerpt::decode(earlier.clone()),
-        Ok(registry.excerpt(&host(), &[]))
-    );
-    apply(&mut registry, weigh(host(), "a", 5, None));
-    assert!(
-        encoded(&registry).starts_with(&earlier),
-        "an earlier agent finds what it registered"
-    );
+fn an_excerpt_keeps_decisions() {
+    let registry = check_steps([
+        (register("web", 1), "1/1"),
+        (weigh(host(), "a", 5, None), "5/1"),
+    ]);
+    let excerpt = registry.excerpt(&host(), &[]);
+    assert_eq!(Excerpt::decode(&excerpt.encode()), Ok(excerpt));
 }

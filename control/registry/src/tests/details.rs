@@ -57,7 +57,7 @@ fn details_survive_a_registration_a_checkpoint_and_an_excerpt() {
     assert_eq!(the_check(&restored), check);
 
     let sent = registry.excerpt(&node_name(0), &[]).encode();
-    let at_agent = Registry::from(Excerpt::decode(sent).unwrap());
+    let at_agent = Registry::from(Excerpt::decode(&sent).unwrap());
     assert_eq!(the_check(&at_agent), check);
 }
 

@@ -163,7 +163,7 @@ fn replacing_the_only_mesh_instance_keeps_the_address() {
     }
 }
 
-/// Stored logs and members of release 0.3.0 rely on this.
+/// Stored logs rely on this.
 #[test]
 fn a_plain_command_assigns_the_lowest_free_address_again() {
     for command in replacements() {
@@ -194,11 +194,6 @@ fn no_other_service_takes_the_address_during_a_transaction() {
     assert_eq!(
         ["db", "web", "api"].map(|service| address(&registry, service).unwrap().octets()[3]),
         [1, 2, 3]
-    );
-    assert_eq!(
-        Registry::commands_in(&bytes(&registry)),
-        0,
-        "every release reads the state"
     );
 }
 

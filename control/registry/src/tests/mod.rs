@@ -10,10 +10,10 @@ mod excerpt;
 mod mesh;
 mod nodes;
 mod queries;
-mod released;
 mod restore;
 mod sessions;
 mod sizes;
+mod stored;
 mod txn;
 mod versions;
 
@@ -569,7 +569,7 @@ proptest! {
         let place = place.index(damaged.len());
         if cut { damaged.truncate(place) } else { damaged[place] ^= 0x55 }
         // Reading must never panic. The checksum of the file detects a flipped bit in a value, and
-        // a cut in the parts that earlier releases do not write.
+        // a cut in the optional parts.
         if let Ok(read) = Registry::read_from(&mut damaged.as_slice()) {
             prop_assert_eq!(read.verify(), Ok(()));
             prop_assert!(!cut || place >= agreed_bytes(&registry).len());

@@ -103,7 +103,7 @@ impl Site {
             |_, _| true,
             |_, _| false,
         );
-        report.problems.unwrap()
+        report.problems
     }
 
     /// The place in words, with the calls a second of its service and its route.

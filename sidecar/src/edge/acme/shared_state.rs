@@ -12,7 +12,7 @@ const ROUNDS: usize = 10;
 pub(super) enum StateError {
     #[error(transparent)]
     Registry(#[from] callboard::Error),
-    #[error("the registry cannot store certificates: it is Consul, or Callboard before 0.8")]
+    #[error("the registry cannot store certificates: it is Consul")]
     Unsupported,
     #[error("other writes keep coming between")]
     Contended,

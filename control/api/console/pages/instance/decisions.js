@@ -1,8 +1,7 @@
 // @ts-check
 // Maintenance as an operator's decision, which outlasts the registrations of an instance or a node.
 
-import { Refused, remote, url, write } from "../../lib/api.js";
-import { notify } from "../../parts/notice.js";
+import { remote, url, write } from "../../lib/api.js";
 import { isMaintenance } from "../../parts/status.js";
 
 /** The reason of the maintenance that a drain starts; the command line writes the same text. */
@@ -17,13 +16,7 @@ export const isDrained = (checks) => checks.some((check) => isMaintenance(check)
  * @param {string} reason
  */
 export async function startMaintenance(node, id, reason) {
-  try {
-    await write(url`/v1/decisions/maintenance/${node}?reason=${reason}` + (id && url`&instance=${id}`));
-  } catch (error) {
-    if (!needsUpgrade(error)) throw error;
-    await write(consulRoute(node, id) + url`&enable=true&reason=${reason}`);
-    notify("Until all servers are upgraded, the maintenance ends with the next registration.");
-  }
+  await write(url`/v1/decisions/maintenance/${node}?reason=${reason}` + (id && url`&instance=${id}`));
 }
 
 /** Consul's route ends a decision too, and also a maintenance that was started with it. @param {string} node @param {string} id */
@@ -35,6 +28,3 @@ export async function endMaintenance(node, id) {
 
 /** @param {string} node @param {string} id */
 const consulRoute = (node, id) => (id ? url`/v1/agent/service/maintenance/${id}?node=${node}` : url`/v1/agent/maintenance?node=${node}`);
-
-/** Whether a server of an earlier release keeps the cluster from storing decisions, or got the request. @param {unknown} error */
-const needsUpgrade = (error) => error instanceof Refused && (error.status === 409 || error.message.startsWith("Invalid URL path"));

@@ -1,7 +1,7 @@
 // @ts-check
 // The calls to a service by route and by instance, and single calls that failed or were slow.
 
-import { Refused, url } from "../../lib/api.js";
+import { url } from "../../lib/api.js";
 import { byName, time } from "../../lib/format.js";
 import { usePolled } from "../../lib/poll.js";
 import { link, useQuery } from "../../lib/router.js";
@@ -22,8 +22,6 @@ const CALLS_MAX = 20;
 export function ServiceCalls({ name, traffic }) {
   const [route, setRoute] = useQuery("route");
   const sample = usePolled(url`/v1/traffic/calls?service=${name}&route=${route}`, 5000);
-  if (sample.error instanceof Refused && sample.error.status === 404)
-    return html`<p class="card soft">The leader runs an earlier release, which knows neither routes nor single calls.</p>`;
   const routes = traffic?.Routes ?? [];
   const endpoints = traffic?.Endpoints ?? [];
   return html`<div class="stack">

@@ -68,8 +68,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
         .api
         .acl
         .settings()
-        .with_secret(&call.api.cluster, command, Some(&secret))
-        .await;
+        .with_secret(&call.api.cluster, command, Some(&secret));
     call.api.cluster.propose(Command::Acl(command)).await?;
 
     if let (Some(_), Some(path)) = (reset, &call.api.acl.settings().reset_file)
@@ -119,9 +118,7 @@ async fn seed_if_missing(call: &Call<'_>) -> Result<(), Failure> {
 
     let settings = call.api.acl.settings();
     let management = settings.initial_management.as_ref();
-    let seed = settings
-        .with_secret(cluster, seed::command(management, now()), management)
-        .await;
+    let seed = settings.with_secret(cluster, seed::command(management, now()), management);
     cluster.propose(Command::Acl(seed)).await?;
     Ok(())
 }

@@ -178,11 +178,6 @@ async fn put_policy(
 ) -> Result<Response, Failure> {
     let read = call.api.heavy(|| RuleSet::read_known(&request.rules)).await;
     let (_, ignored) = read.map_err(|error| Failure::Refused(error.to_string()))?;
-    // A policy with unknown names in its rules is stored only if every server runs a version of
-    // Callboard that ignores such names.
-    if !ignored.is_empty() && !call.is_upgraded().await {
-        return Err(Failure::NeedsUpgrade);
-    }
     call.unknown
         .extend(ignored.iter().map(|name| format!("Rules.{}", clip(name))));
 

@@ -173,8 +173,7 @@ pub(super) async fn store_new(
         .api
         .acl
         .settings()
-        .with_secret(&call.api.cluster, command, Some(secret))
-        .await;
+        .with_secret(&call.api.cluster, command, Some(secret));
     call.api.cluster.propose(Command::Acl(command)).await?;
 
     let registry = call.api.cluster.registry();

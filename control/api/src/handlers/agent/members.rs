@@ -74,11 +74,13 @@ fn flag(call: &Call<'_>, name: &str) -> bool {
 /// Adds to a member's `tags` what it has announced about itself by gossip, such as its version of
 /// Callboard (`release`). Values that are at their default are left out.
 fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
-    let stated = api
-        .cluster
-        .gossip()
-        .statement(info.raft_id)
-        .unwrap_or_default();
+    let Some(stated) = api.cluster.gossip().statement(info.raft_id) else {
+        return;
+    };
+    if stated.is_too_old() {
+        tags["too_old"] = json!("1");
+    }
+
     let texts = [
         ("release", stated.release),
         ("commit", stated.commit),

@@ -4,17 +4,16 @@
 //! server does in its place.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use callboard_common::responses::bridge::BridgeReport;
 use callboard_migrate::bridge::{Errand, run_errand};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::{Consistency, ReadOptions};
+use callboard_proto::bridge::ACTIVE;
 use callboard_registry::{BridgeRow, Command, Outcome, Registry, Topic};
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
-use crate::placement::moving::board_topics;
 use crate::query::Query;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
@@ -22,8 +21,6 @@ use crate::route::schema::*;
 use crate::route::{Host, Mark, Right, Route, get, put, query};
 
 const OF_BRIDGE: Body = Body::Free("only the bridge and its commands use it");
-/// How long a server that has just joined may take to state its release.
-const STATEMENT_WAIT: Duration = Duration::from_secs(2);
 
 pub(crate) const ROUTES: &[Route] = &[
     get(
@@ -74,7 +71,7 @@ async fn report(call: &Call<'_>) -> Result<Response, Failure> {
 
 fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let query = match call.rest {
-        "board" => Query::json(board_topics().into(), |registry, _| {
+        "board" => Query::json(board_topics(), |registry, _| {
             registry.bridge_board().without_secrets()
         })
         .indexed(|registry| Some(registry.index_of(&Topic::Bridge))),
@@ -87,6 +84,11 @@ fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
         }
     };
     Ok(query.needs(Resource::Acl, "", Level::Write))
+}
+
+/// In a move that is still stored in keys, the lock of its last bridge may end.
+fn board_topics() -> Vec<Topic> {
+    vec![Topic::Bridge, Topic::Key(ACTIVE.into())]
 }
 
 fn part_of_row<T: Default + serde::Serialize + 'static>(part: fn(&BridgeRow) -> Arc<T>) -> Query {
@@ -104,12 +106,7 @@ async fn strict_body<T: DeserializeOwned>(call: &mut Call<'_>) -> Result<T, Fail
 
 async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     let command = Command::Bridge(strict_body(call).await?);
-    let cluster = &call.api.cluster;
-    if !cluster.reads_bridge(STATEMENT_WAIT).await {
-        return Err(Failure::NeedsUpgrade);
-    }
-
-    let outcome = cluster.propose(command).await?;
+    let outcome = call.api.cluster.propose(command).await?;
     let is_done = outcome == Outcome::ConditionMet(true);
     Ok(json(&is_done, call.pretty()))
 }

@@ -8,7 +8,7 @@ use callboard_diagnosis::problems::{Conditions, InstanceState, missing_heartbeat
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::AggregatedStatus;
-use callboard_proto::legacy_text::listens_elsewhere;
+use callboard_proto::text_facts::listens_elsewhere;
 
 use crate::check_output::first_line;
 use crate::doctor::dns::Reply;

@@ -275,7 +275,7 @@ impl Feed {
         let body = body.map_err(|error| error.to_string())?;
         let body =
             decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
-        let response = ExcerptResponse::decode(body).map_err(|error| error.to_string())?;
+        let response = ExcerptResponse::decode(&body).map_err(|error| error.to_string())?;
 
         // The server knows no leader (id 0), and has not heard from one for too long.
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
@@ -326,7 +326,7 @@ impl Feed {
         // it. So the excerpt is published before the status.
         let registry = match (rows, changes) {
             (Some(rows), _) => Some(Registry::from(
-                Excerpt::decode(rows).map_err(|error| error.to_string())?,
+                Excerpt::decode(&rows).map_err(|error| error.to_string())?,
             )),
             (None, Some(changes)) if seen.digest != latest.seen.digest => {
                 // If the changes do not fit, the next request asks for all rows.

@@ -15,7 +15,7 @@ use crate::gossip::tcp_fallback::Protocol;
 /// The first byte of a datagram: which part of this module it is for.
 const FOCA: u8 = 1;
 const PROBE: u8 = 2;
-/// Release 0.3.0 ignores this kind.
+/// What a member states about itself.
 const STATEMENT: u8 = 3;
 
 impl GossipTask {

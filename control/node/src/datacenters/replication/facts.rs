@@ -1,11 +1,7 @@
 //! The facts of a federation: which datacenters belong to it, and what was revoked.
 
-use std::time::Duration;
-
 use callboard_common::responses::datacenters::RestoreEffect;
-use callboard_registry::{
-    Command, Fact, FactKey, Federate, Federation, GlobalKey, RISING_INDEX_COMMANDS, Registry,
-};
+use callboard_registry::{Command, Fact, FactKey, Federate, Federation, GlobalKey, Registry};
 use tracing::{info, warn};
 
 use super::difference::{Difference, Hashes, bucket, differing, hashes};
@@ -61,22 +57,7 @@ impl FactsResponse {
 }
 
 impl Replication {
-    /// Whether all servers of this datacenter can store facts.
-    pub(super) async fn has_facts(&self) -> bool {
-        self.cluster.registry().federation().is_on()
-            || self
-                .cluster
-                .all_read(RISING_INDEX_COMMANDS, Duration::ZERO)
-                .await
-    }
-
     pub(super) async fn federate(&self, command: Federate) -> Result<(), String> {
-        if !self.has_facts().await {
-            return Err(format!(
-                "upgrade all servers and read replicas of {} first",
-                self.links.own()
-            ));
-        }
         self.cluster
             .propose(Command::Federate(command))
             .await
@@ -84,13 +65,13 @@ impl Replication {
             .map_err(|error| error.to_string())
     }
 
-    /// Records those of the facts that do not hold yet, if this datacenter can store facts.
+    /// Records those of the facts that do not hold yet.
     pub(super) async fn record_facts(&self, facts: [FactKey; 2]) -> Result<(), String> {
         let new = facts
             .into_iter()
             .filter(|fact| !self.cluster.registry().federation().holds(fact));
         let new: Vec<_> = new.map(|fact| (fact, true)).collect();
-        if new.is_empty() || !self.has_facts().await {
+        if new.is_empty() {
             Ok(())
         } else {
             self.federate(Federate::State(new)).await

@@ -7,9 +7,7 @@ use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
 use callboard_cluster::links::Links;
 use callboard_proto::Index;
-use callboard_registry::{
-    Author, Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic,
-};
+use callboard_registry::{Author, Command, Outcome, PrimaryRow, Replicate, Topic};
 use parking_lot::Mutex;
 
 use crate::connect::Authority;
@@ -99,17 +97,6 @@ impl Replication {
     /// Proposes one write of entries that were replicated from the primary datacenter. It fails if
     /// the stored `PrimaryRow` has changed since the write was planned.
     pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
-        // A server of an earlier release could not apply the command.
-        if !self
-            .cluster
-            .all_read(REPLICATION_COMMANDS, CATCH_UP_TIMEOUT)
-            .await
-        {
-            return Err(format!(
-                "upgrade all servers and read replicas of {} first",
-                self.links.own()
-            ));
-        }
         let size = postcard::serialize_with_flavor(&write, postcard::ser_flavors::Size::default());
         if size.is_ok_and(|bytes| bytes > WRITE_MAX) {
             return Err(format!(

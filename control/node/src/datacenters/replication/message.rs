@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use callboard_proto::text::Text;
 use callboard_registry::{Fact, FactKey, Hidden, PrimaryRow};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::difference::{Difference, Hashes};
@@ -58,23 +57,14 @@ pub(super) struct FactsResponse {
     pub(super) restored: Text,
 }
 
-/// Decodes a request: a [`SyncRequest`], a [`FactsRequest`] if there is one, and whether all
-/// servers of the secondary read releases. Earlier servers send only the first part or the first
-/// two.
-pub(super) fn decode_request(
-    bytes: &[u8],
-) -> postcard::Result<(SyncRequest, Option<FactsRequest>, bool)> {
-    // Zeros stand for the missing parts, and are ignored after a whole request.
-    postcard::from_bytes(&[bytes, &[0, 0]].concat())
+/// Encodes the request of a secondary. Its last field asks for releases as rows.
+pub(super) fn encode_request(ask: &SyncRequest, facts: FactsRequest) -> postcard::Result<Vec<u8>> {
+    postcard::to_allocvec(&(ask, Some(facts), true))
 }
 
-/// Decodes a message, and the part that release 0.3.1 does not send.
-pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(
+/// Decodes that request.
+pub(super) fn decode_request(
     bytes: &[u8],
-) -> postcard::Result<(T, Option<U>)> {
-    let (message, rest) = postcard::take_from_bytes(bytes)?;
-    if rest.is_empty() {
-        return Ok((message, None));
-    }
-    Ok((message, postcard::from_bytes(rest)?))
+) -> postcard::Result<(SyncRequest, Option<FactsRequest>)> {
+    postcard::from_bytes(bytes)
 }

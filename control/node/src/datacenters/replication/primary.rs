@@ -41,13 +41,10 @@ impl LinkHandler for Replication {
                 .await
                 .ok();
             let answer = match body.and_then(|body| decode_request(&body.to_bytes()).ok()) {
-                Some((ask, facts, reads_releases)) => {
-                    self.answer(&datacenter, ask, facts, reads_releases).await
-                }
+                Some((ask, facts)) => self.answer(&datacenter, ask, facts).await,
                 None => Err("the request cannot be read".to_owned()),
             };
 
-            // The facts follow the result, where a secondary of an earlier release ignores them.
             let answer: (SyncResponse, _) = match answer {
                 Ok((row, difference, facts)) => (Ok((row, difference)), facts),
                 Err(reason) => (Err(reason), None),
@@ -71,7 +68,6 @@ impl Replication {
         secondary: &str,
         ask: SyncRequest,
         mut facts: Option<FactsRequest>,
-        reads_releases: bool,
     ) -> Result<(PrimaryRow, Difference, Option<FactsResponse>), String> {
         // Subscribed before the first comparison, so that no change after it is missed.
         let topics: Vec<_> = EntryKind::ALL
@@ -116,14 +112,7 @@ impl Replication {
 
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
-            // A secondary with a server of an earlier Callboard version could not read the rows of
-            // guarded releases. It gets their rules as config entries instead.
-            let rows = if reads_releases {
-                registry.global_rows()
-            } else {
-                registry.global_rows_without_releases()
-            };
-            let difference = Difference::new(rows, &ask.hashes);
+            let difference = Difference::new(registry.global_rows(), &ask.hashes);
             let asked = facts.as_ref().filter(|_| registry.federation().is_on());
             let facts = asked.map(|asked| FactsResponse::new(registry.federation(), &asked.hashes));
             drop(registry);

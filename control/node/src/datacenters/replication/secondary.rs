@@ -17,7 +17,7 @@ use super::difference::{Difference, Rows, hashes};
 use super::facts::fact_hashes;
 use super::handle::{Replication, ReplicationStatus};
 use super::message::{
-    FactsRequest, FactsResponse, PATH, Purpose, SyncRequest, SyncResponse, WAIT, decode,
+    FactsRequest, FactsResponse, PATH, Purpose, SyncRequest, SyncResponse, WAIT, encode_request,
 };
 
 /// The pause after a failure.
@@ -327,16 +327,13 @@ impl Replication {
         facts: FactsRequest,
     ) -> Result<(SyncResponse, Option<FactsResponse>), Box<dyn std::error::Error + Send + Sync>>
     {
-        let facts = self.has_facts().await.then_some(facts);
-        let reads_releases = self.cluster.reads_releases(Duration::ZERO).await;
-        let body = postcard::to_allocvec(&(ask, facts, reads_releases))?;
-
+        let body = encode_request(ask, facts)?;
         let request = Request::post(PATH).body(whole_body(body))?;
         let response = self.links.fetch(&self.links.primary(), request).await?;
         if !response.status().is_success() {
             return Err(String::from_utf8_lossy(response.body()).into());
         }
-        Ok(decode(response.body())?)
+        Ok(postcard::from_bytes(response.body())?)
     }
 
     /// Returns whether there was anything to write.

@@ -8,7 +8,7 @@ use callboard_cluster::LeaderTerm;
 use callboard_proto::CheckStatus;
 use callboard_proto::check::TTL_EXPIRED;
 use callboard_proto::condition::{Cause, Condition};
-use callboard_proto::legacy_text::PROCESS_ENDED;
+use callboard_proto::text_facts::PROCESS_ENDED;
 use callboard_registry::{Command, Missing, Prune};
 use parking_lot::Mutex;
 use tracing::{info, warn};

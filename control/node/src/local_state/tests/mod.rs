@@ -24,11 +24,11 @@ use callboard_registry::{
 };
 use proptest::prelude::*;
 
-use super::adopt::registered_on;
 use super::attempt::Attempt;
 use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer};
+use super::stored::registered_on;
 
 fn node() -> Node {
     Node {

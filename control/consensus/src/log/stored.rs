@@ -1,6 +1,6 @@
-//! Converts the log from and to format 1, the redb database of release 0.3.0.
+//! Converts a log of format 1, the redb database of release 0.3.0.
 //!
-//! The file of the database decides which format counts. A conversion writes the other format
+//! The file of the database decides which format counts. The conversion writes the segments
 //! completely and then replaces that file by a rename, so it may be interrupted anywhere. In format
 //! 2 the file is a note: release 0.3.0 cannot open it, whereas it would start with an empty log if
 //! there were no such file.
@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use openraft::LogIdOptionExt as _;
 use redb::{Database, ReadableDatabase as _, ReadableTable, TableDefinition};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::info;
 
 use super::files::Files;
-use super::manifest::{Manifest, Repair};
+use super::manifest::Manifest;
 use super::scan::{Rest, Scan};
 use crate::file_names::{LOG, UNFINISHED_LOG, is_log_file};
 use crate::folder::{Folder, find};
@@ -29,8 +28,7 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const VERSION: u8 = 1;
 
 const NOTE: &str = "The log of this data directory is in the files log-*. Keep this file: it \
-                    stops Callboard 0.3.0, which cannot read them.\nTo go back to 0.3.0, run \
-                    `callboard data-dir downgrade` of the newer release.\n";
+                    stops Callboard 0.3.0, which cannot read them.\n";
 /// No database is shorter than its first page.
 const DATABASE_MIN: u64 = 4096;
 /// How many bytes of entries are converted at a time.
@@ -125,63 +123,9 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     leave_note(&**folder)?;
     info!(
         folder = %folder.path().display(),
-        "converted the log; `callboard data-dir downgrade` converts it back for 0.3.0"
+        "converted the log to the current format"
     );
     Ok(())
-}
-
-/// Converts the segments to a database of format 1, which release 0.3.0 reads.
-pub(crate) fn downgrade(files: Files) -> io::Result<()> {
-    let Files {
-        folder,
-        manifest,
-        index,
-        last_at_open: last,
-        committed_at_open: committed,
-        ..
-    } = files;
-    // Format 1 cannot record that this node must not vote yet.
-    if manifest.repair != Repair::None {
-        return Err(io::Error::other(
-            "the log was damaged; run the server until it has been repaired",
-        ));
-    }
-
-    let file = folder.create(UNFINISHED_LOG)?;
-    let path = folder.path().join(UNFINISHED_LOG);
-    let database = Database::builder()
-        .set_cache_size(CACHE_BYTES)
-        .create(path)
-        .map_err(failed)?;
-    let write = database.begin_write().map_err(failed)?;
-    // The tables borrow the transaction, and must be closed before its commit.
-    {
-        let mut meta = write.open_table(META).map_err(failed)?;
-        put(&mut meta, "node_id", Some(manifest.node_id))?;
-        put(&mut meta, "vote", manifest.vote)?;
-        put(&mut meta, "purged", manifest.purged)?;
-        put(&mut meta, "committed", committed)?;
-
-        let mut table = write.open_table(ENTRIES).map_err(failed)?;
-        let mut left = manifest.purged.next_index()..last.next_index();
-        while !left.is_empty() {
-            let view = index.lock().view(left.clone(), STEP_BYTES as u64);
-            for entry in view.read(&*folder, manifest.salt)? {
-                table
-                    .insert(entry.log_id.index, encode(&entry)?.as_slice())
-                    .map_err(failed)?;
-            }
-            left.start = view.entries.end;
-        }
-    }
-    write.commit().map_err(failed)?;
-    drop(database);
-
-    // The rename switches the format: the database is durable before it, and the segments are
-    // deleted after it.
-    file.sync()?;
-    folder.rename(UNFINISHED_LOG, LOG)?;
-    delete_segments(&*folder)
 }
 
 /// Deletes the files of format 2, once the name of the database is durable.
@@ -193,10 +137,6 @@ fn delete_segments(folder: &dyn Folder) -> io::Result<()> {
         .filter(|name| is_log_file(name))
         .try_for_each(|name| folder.remove(name))?;
     folder.sync()
-}
-
-fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    postcard::to_extend(value, vec![VERSION]).map_err(io::Error::other)
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
@@ -214,17 +154,6 @@ fn get<T: DeserializeOwned>(
         .map_err(failed)?
         .map(|value| decode(value.value()))
         .transpose()
-}
-
-fn put(
-    meta: &mut redb::Table<'_, &'static str, &'static [u8]>,
-    key: &str,
-    value: Option<impl Serialize>,
-) -> io::Result<()> {
-    let Some(value) = value else { return Ok(()) };
-    meta.insert(key, encode(&value)?.as_slice())
-        .map(drop)
-        .map_err(failed)
 }
 
 fn invalid(reason: impl std::fmt::Display) -> io::Error {

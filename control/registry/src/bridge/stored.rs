@@ -1,7 +1,7 @@
 //! Reads a move that the first build of 0.6.0 has stored in keys, and turns it into a row.
 //!
-//! Servers and bridges of that build know only the keys, so these stay in effect until a later
-//! bridge takes over. Once the row exists, they mean nothing.
+//! The keys stay in effect until a bridge or one of its commands opens the row. Once the row
+//! exists, they mean nothing.
 
 use std::sync::Arc;
 
@@ -53,20 +53,23 @@ impl Registry {
         board
     }
 
+    pub(crate) fn claims_in_keys(&self) -> impl Iterator<Item = String> {
+        self.kv_under(CLAIMS).filter_map(|key| value(key))
+    }
+
     /// Creates the row from the keys, and deletes these.
     pub(crate) fn take_move_from_keys(&mut self, change: &mut Change<'_>) -> BridgeRow {
         let page = |key: &Arc<KvEntry>| {
             let name = key.key.strip_prefix(LEDGER)?.to_owned();
             Some((name, value(key)?))
         };
-        let claims = self.kv_under(CLAIMS).filter_map(|key| value(key));
         let row = BridgeRow {
             board: BridgeBoard {
                 is_in_keys: false,
                 active: None,
                 ..self.board_in_keys()
             },
-            claims: Arc::new(claims.collect()),
+            claims: Arc::new(self.claims_in_keys().collect()),
             ledger: Arc::new(self.kv_under(LEDGER).filter_map(page).collect()),
             board_changed: change.at,
             state_changed: change.at,

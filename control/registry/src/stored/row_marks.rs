@@ -2,24 +2,24 @@
 //!
 //! Taking the marks off and putting them back gives the same bytes.
 
-use crate::check::{Check, CheckOwner};
-use crate::instance::Instance;
-use crate::keeper::Keeper;
-use crate::text::Text;
+use callboard_proto::check::{Check, CheckOwner};
+use callboard_proto::instance::Instance;
+use callboard_proto::keeper::Keeper;
+use callboard_proto::text::Text;
 
 /// The mark of [`Keeper::Application`], at the end of [`Instance::proxy`] or
 /// [`Check::shown_definition`]. Every release accepts white space there, and no client sees it.
-pub(crate) const OF_APPLICATION: &str = " ";
+const OF_APPLICATION: &str = " ";
 
 /// Writes the keeper into an instance.
-pub fn mark_instance(instance: &mut Instance, keeper: Keeper) {
+pub(crate) fn mark_instance(instance: &mut Instance, keeper: Keeper) {
     if keeper == Keeper::Application {
         instance.proxy = format!("{}{OF_APPLICATION}", instance.proxy).into();
     }
 }
 
 /// Takes the keeper out of an instance.
-pub fn unmark_instance(instance: &mut Instance) -> Keeper {
+pub(crate) fn unmark_instance(instance: &mut Instance) -> Keeper {
     instance.proxy = match instance.proxy.strip_suffix(OF_APPLICATION) {
         None => return Keeper::Agent,
         // The default needs no memory of its own.
@@ -30,7 +30,7 @@ pub fn unmark_instance(instance: &mut Instance) -> Keeper {
 }
 
 /// Writes the keeper or the reader into a check. There is room for only one of them.
-pub fn mark_check(check: &mut Check, keeper: Keeper, reader: Option<&Text>) {
+pub(crate) fn mark_check(check: &mut Check, keeper: Keeper, reader: Option<&Text>) {
     if let Some(accessor) = reader {
         check.shown_definition = accessor.clone();
     } else if keeper == Keeper::Application {
@@ -39,7 +39,7 @@ pub fn mark_check(check: &mut Check, keeper: Keeper, reader: Option<&Text>) {
 }
 
 /// Takes the keeper and the reader out of a check.
-pub fn unmark_check(check: &mut Check) -> (Keeper, Option<Text>) {
+pub(crate) fn unmark_check(check: &mut Check) -> (Keeper, Option<Text>) {
     if check.owner == CheckOwner::Catalog {
         return (Keeper::Agent, None);
     }
@@ -54,8 +54,8 @@ pub fn unmark_check(check: &mut Check) -> (Keeper, Option<Text>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::agent::AgentService;
-    use crate::api::catalog::NodeService;
+    use callboard_proto::api::agent::AgentService;
+    use callboard_proto::api::catalog::NodeService;
 
     #[test]
     fn no_client_sees_who_keeps_an_instance_registered() {

@@ -1,12 +1,17 @@
 //! What commit 6f27ba6 wrote stays readable: its log entries and its checkpoints.
 //!
-//! `released/log.bin` holds commands as that commit put them into the log,
-//! `released/checkpoint.bin` the state that it reached by them. Both contain rows of every table.
+//! `stored/log.bin` holds commands as that commit put them into the log,
+//! `stored/checkpoint.bin` the state that it reached by them. Both contain rows of every table.
 
 use super::*;
 
-const LOG: &[u8] = include_bytes!("released/log.bin");
-const CHECKPOINT: &[u8] = include_bytes!("released/checkpoint.bin");
+const LOG: &[u8] = include_bytes!("stored/log.bin");
+const CHECKPOINT: &[u8] = include_bytes!("stored/checkpoint.bin");
+
+/// After its first byte, a later format begins with the bytes of an earlier one.
+fn has_stored_rows(registry: &Registry) -> bool {
+    bytes(registry)[1..].starts_with(&CHECKPOINT[1..])
+}
 
 #[test]
 fn released_log_entries_have_the_same_effect() {
@@ -20,19 +25,13 @@ fn released_log_entries_have_the_same_effect() {
     for command in commands {
         apply(&mut registry, command);
     }
-    assert!(
-        bytes(&registry).starts_with(CHECKPOINT),
-        "the state differs from the released one"
-    );
+    assert!(has_stored_rows(&registry));
 }
 
 #[test]
 fn a_released_checkpoint_is_read_and_written_unchanged() {
     let registry = Registry::read_from(&mut &*CHECKPOINT).unwrap();
-    assert!(
-        bytes(&registry).starts_with(CHECKPOINT),
-        "the checkpoint is written differently"
-    );
+    assert!(has_stored_rows(&registry));
 }
 
 #[test]

@@ -1,0 +1,9 @@
+//! What earlier releases have stored, and how it is read. A move from Consul in keys is in
+//! `bridge::stored`.
+
+pub(crate) mod checkpoint_parts;
+pub(crate) mod entry_marks;
+pub(crate) mod row_marks;
+
+/// The oldest release whose nodes work together with this one.
+pub const OLDEST_PEER: &str = "0.8.0";
