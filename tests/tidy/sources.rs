@@ -76,7 +76,8 @@ fn no_file_refers_to_one_machine() {
 
 #[test]
 fn the_top_level_is_fixed() {
-    const KNOWN: [&str; 15] = [
+    const KNOWN: [&str; 16] = [
+        "CHANGELOG.md",
         "CONTRIBUTING.md",
         "Cargo.toml",
         "Cargo.lock",

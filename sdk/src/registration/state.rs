@@ -9,7 +9,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::check::STARTING;
 use callboard_proto::condition::{self, Cause, Condition};
 use callboard_proto::definition::Figures;
-use callboard_proto::legacy_text::{DRAINING_OUTPUT, RUNTIME_STUCK};
+use callboard_proto::text_facts::{DRAINING_OUTPUT, RUNTIME_STUCK};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
