@@ -142,7 +142,8 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
 async fn quorum(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access()?;
     let Some(mut quorum) = call.api.cluster.quorum().await else {
-        let text = "no server tells which voters respond: none can be reached";
+        let text =
+            "no server tells which voters respond: none can be reached, or the leader is too old";
         return Ok(reply::text(http::StatusCode::SERVICE_UNAVAILABLE, text));
     };
 

@@ -26,13 +26,17 @@ const OWN_VIEW_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Which voters respond. `None` if no server can tell: none responds to this node.
+    /// Which voters respond. `None` if no server can tell: none responds to this node, or the
+    /// leader is too old.
     pub async fn quorum(&self) -> Option<Quorum> {
         if self.is_leader() {
             return Some(self.own_quorum());
         }
-        if let Ok(Some(quorum)) = self.quorum_of_leader().await {
-            return Some(quorum);
+        match self.quorum_of_leader().await {
+            Ok(Some(quorum)) => return Some(quorum),
+            // This node has a leader, so its own view would miss the voters that respond to that.
+            Err(RpcError::UnknownPath { .. }) => return None,
+            Ok(None) | Err(_) => {}
         }
 
         // The other servers may have a leader that this node does not reach.
