@@ -4,7 +4,7 @@
 //! appears in the check's output.
 
 #[cfg(not(target_os = "linux"))]
-pub use elsewhere::listener;
+pub(crate) use elsewhere::listener;
 #[cfg(not(target_os = "linux"))]
 pub use elsewhere::read;
 #[cfg(target_os = "linux")]
@@ -134,7 +134,7 @@ mod elsewhere {
     ///
     /// # Errors
     /// Always.
-    pub fn listener(_port: u16) -> Result<u32, ProcessError> {
+    pub(crate) fn listener(_port: u16) -> Result<u32, ProcessError> {
         Err(ProcessError::NotSupported)
     }
 }
