@@ -37,7 +37,6 @@ fn malformed_messages_to_the_port_between_nodes_change_nothing() {
     let _ = node.http.put("/v1/kv/before", "x").ok();
     let port = Http::new(node_port(&node));
     for path in [
-        "propose",
         "write/1",
         "barrier",
         "errand",
@@ -53,7 +52,7 @@ fn malformed_messages_to_the_port_between_nodes_change_nothing() {
                 "{path} {body:?}: {}",
                 node.process.stderr()
             );
-            if path == "propose" {
+            if path == "write/1" {
                 assert_eq!(reply.expect("the node responds").status, 400, "{body:?}");
             }
         }

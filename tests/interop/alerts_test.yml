@@ -14,6 +14,8 @@ tests:
       - {series: 'callboard_raft_is_leader{instance="b"}', values: "0x40"}
       - {series: 'callboard_client_endpoints{service="web", state="healthy"}', values: "2x8 0x20"}
       - {series: 'callboard_client_endpoints{service="redirected", state="healthy"}', values: "0x30"}
+      - {series: 'callboard_client_requests_total{service="web", class="2xx"}', values: "0+90x80"}
+      - {series: 'callboard_client_requests_total{service="web", class="error"}', values: "0+10x80"}
       - {series: 'callboard_client_outcomes_total{service="web", outcome="success"}', values: "0+90x80"}
       - {series: 'callboard_client_outcomes_total{service="web", outcome="failure"}', values: "0+10x80"}
       - {series: 'callboard_client_requests_total{service="grpc", class="2xx"}', values: "0+100x80"}

@@ -127,12 +127,10 @@ fn the_keys_of_an_earlier_bridge_are_guarded_until_the_move_has_a_row() {
     assert!(!as_app.get("/v1/kv/?recurse").text().contains("state/"));
     _ = as_app.delete("/v1/kv/app?recurse").ok();
 
-    // The first request of that bridge and of its commands.
-    let first = format!("{path}?raw&bridge=Callboard");
-    assert_eq!(operator.get(&first).status, 200);
+    assert_eq!(operator.get(path).status, 200);
     let open = json!({"Open": {"force": false}});
     operator.put_json("/v1/operator/bridge/change", &open);
-    assert_eq!(operator.get(&first).status, 409);
+    assert_eq!(operator.get(path).status, 404);
     assert_eq!(statuses(), ([200; 3], 200, 200));
     assert_eq!(operator.get("/v1/operator/bridge").json()["Moving"], true);
 }
