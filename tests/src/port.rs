@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
 use socket2::{Domain, Socket, Type};
 
@@ -37,17 +37,26 @@ pub fn with_fixed_ports<'a>(flags: &[&'a str]) -> Vec<&'a str> {
 /// When no port is free.
 #[must_use]
 pub fn free_port() -> u16 {
-    // A program may not have bound its port yet.
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut given = GIVEN
-        .lock()
-        .expect("no thread panics while holding the lock");
+    let mut given = given();
     let is_free = |port: &u16| given.insert(*port) && can_bind(*port);
     // Not seeded: test processes that run in parallel must choose different ports.
     std::iter::repeat_with(|| fastrand::u16(10_000..32_768))
         .take(1000)
         .find(is_free)
         .expect("a port is free")
+}
+
+/// Keeps [`free_port`] from returning a port that a test needs.
+pub fn reserve(port: u16) {
+    given().insert(port);
+}
+
+/// The ports that were given out. A program may not have bound its own yet.
+fn given() -> MutexGuard<'static, BTreeSet<u16>> {
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    GIVEN
+        .lock()
+        .expect("no thread panics while holding the lock")
 }
 
 /// The probe does not listen. A child that another thread is starting holds a copy of it for a

@@ -4,15 +4,17 @@
 //! case. Its test has a function that plays the case with the released programs. That runs only
 //! once, when [`RECORD_VARIABLE`] is set and the archive is missing.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cargo::workspace;
 use crate::process::succeed;
-use crate::tools::{Source, Tool};
+use crate::tools::{Source, Tool, wrong_clock};
 
 /// With this environment variable, missing fixtures are recorded.
 pub const RECORD_VARIABLE: &str = "CALLBOARD_RECORD";
@@ -88,6 +90,8 @@ pub struct Fixture {
     /// The release that has written it.
     pub release: Release,
     directory: TempDir,
+    /// The time since it was recorded.
+    age: Duration,
 }
 
 impl Fixture {
@@ -115,8 +119,14 @@ impl Fixture {
         {
             eprintln!("opening {case} of {}", release.commit);
         }
-        let fixture = Fixture::empty(release);
+        let mut fixture = Fixture::empty(release);
         fixture.tar("-xzf", &archive);
+
+        // The archive restores the time of the directory, which is from the first minute of its
+        // recording.
+        let begun = fixture.path().metadata().and_then(|it| it.modified());
+        let recorded = begun.expect("the directory has a time") + Duration::from_secs(60);
+        fixture.age = recorded.elapsed().unwrap_or_default();
         fixture
     }
 
@@ -124,6 +134,12 @@ impl Fixture {
     #[must_use]
     pub fn path(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// The variables with which a program runs at the time of the recording, for data that expires.
+    #[must_use]
+    pub fn clock(&self) -> [(&'static str, OsString); 3] {
+        wrong_clock(&format!("-{}", self.age.as_secs()))
     }
 
     /// Adds a file, such as a snapshot.
@@ -159,7 +175,11 @@ impl Fixture {
 
     fn empty(release: Release) -> Fixture {
         let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
-        Fixture { release, directory }
+        Fixture {
+            release,
+            directory,
+            age: Duration::ZERO,
+        }
     }
 
     fn tar(&self, mode: &str, archive: &Path) {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use callboard_tests::consul::Consul;
 use callboard_tests::node::{MANAGEMENT, Node};
-use callboard_tests::port::free_port;
+use callboard_tests::port::{free_port, reserve};
 use callboard_tests::process::Process;
 use callboard_tests::stored::{Fixture, Release, since};
 use serde_json::json;
@@ -57,6 +57,8 @@ fn goes_on(fixture: &Fixture, callboard_leads: bool) {
     // Each side calls the other at the address that it has stored.
     let expected = fixture.expected();
     let [of_consul, of_node]: [u16; 2] = serde_json::from_value(expected["ports"].clone()).unwrap();
+    reserve(of_consul);
+    reserve(of_node);
     let flags = [
         &access_control(MANAGEMENT),
         "-http-port",

@@ -14,6 +14,7 @@ use serde_json::json;
 const DATACENTERS: &str = "/v1/operator/datacenters";
 
 #[test]
+#[ignore = "needs libfaketime: cargo verify"]
 fn links_and_copies_survive_while_the_other_datacenter_is_away() {
     let present = binaries::control();
     for release in since("ed799add") {
@@ -38,6 +39,7 @@ fn links_and_copies_survive_while_the_other_datacenter_is_away() {
 }
 
 #[test]
+#[ignore = "needs libfaketime: cargo verify"]
 fn an_expulsion_survives_in_the_data_directory_and_in_a_snapshot() {
     let present = binaries::control();
     for release in since("a75944dd") {
@@ -70,11 +72,15 @@ fn start(program: &Path, datacenter: &str, fixture: &Fixture) -> WanServer {
     let key = if has_common_key { "dc1" } else { datacenter };
     let settings = json!({"primary_datacenter": "dc1", "encrypt": format!("{}A=", key.repeat(14))});
 
+    // A server drops a copy that has not been read for days.
+    let mut command = Command::new(program);
+    command.envs(fixture.clock());
+
     let port = free_port().to_string();
     let flags = format!("-server -bootstrap -datacenter {datacenter} -serf-wan-port {port}");
     let member = Member::at(
         "127.0.0.1",
-        Command::new(program),
+        command,
         datacenter,
         fixture.path(),
         &Vec::from_iter(flags.split(' ')),

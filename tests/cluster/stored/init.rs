@@ -1,16 +1,15 @@
 //! `init` goes on with the directory, and the applications, of a released `init`.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::UNIX_EPOCH;
 
 use callboard_tests::member::LONG;
 use callboard_tests::namespace::Namespace;
 use callboard_tests::process::{Process, succeed};
 use callboard_tests::stored::{Fixture, since};
-use callboard_tests::{binaries, tools, wait};
-use serde_json::json;
+use callboard_tests::{binaries, wait};
 
 use crate::default_address::configure;
 
@@ -22,8 +21,7 @@ const TOKEN: &str = "s1/services/web.token";
 fn the_directory_still_runs_its_cluster_and_knows_its_applications() {
     for release in since("1ffcaaff") {
         let fixture = Fixture::open(*release, "init", record);
-        let recorded_s = fixture.expected()["recorded_s"].as_i64().expect("a time");
-        let site = Site::new(&fixture, binaries::control(), recorded_s);
+        let site = Site::new(&fixture, binaries::control());
         let _server = site.start_server();
         site.until_done("init -renew");
         site.until_done("init -client h1=10.0.0.2");
@@ -44,7 +42,7 @@ fn the_directory_still_runs_its_cluster_and_knows_its_applications() {
 }
 
 fn record(fixture: &Fixture) {
-    let site = Site::new(fixture, fixture.release.control(), now_s());
+    let site = Site::new(fixture, fixture.release.control());
     let mut init = site.host.inside(&site.program);
     succeed(
         init.args(["init", "-server", "s1=10.0.0.1", "cluster"])
@@ -56,12 +54,6 @@ fn record(fixture: &Fixture) {
     if fixture.release.is_since("87f10091") {
         site.until_done("init -host s1 -service web -public 8080 -env MODE=fast -- /bin/app");
     }
-    fixture.set_expected(&json!({"recorded_s": now_s()}));
-}
-
-fn now_s() -> i64 {
-    let now = UNIX_EPOCH.elapsed().expect("the clock is after 1970");
-    now.as_secs() as i64
 }
 
 /// The directory of a cluster, on a host of its own, because that cluster has the default ports.
@@ -69,19 +61,19 @@ struct Site {
     host: Namespace,
     program: PathBuf,
     cluster: PathBuf,
-    /// What is added to the clock of its programs, because its certificates expire after a year.
-    clock_offset: String,
+    /// Its certificates expire after a year.
+    clock: [(&'static str, OsString); 3],
     settings: tempfile::TempDir,
 }
 
 impl Site {
-    fn new(fixture: &Fixture, program: PathBuf, time_s: i64) -> Site {
+    fn new(fixture: &Fixture, program: PathBuf) -> Site {
         let host = Namespace::make("init");
         configure(&host, "address add 10.0.0.1/32 dev lo");
         Site {
             host,
             program,
-            clock_offset: format!("{:+}", time_s + 1 - now_s()),
+            clock: fixture.clock(),
             cluster: fixture.path().join("cluster"),
             settings: tempfile::tempdir().expect("creating a temporary directory succeeds"),
         }
@@ -90,7 +82,7 @@ impl Site {
     fn command(&self, line: &str) -> Command {
         let mut command = self.host.inside(&self.program);
         command.args(line.split(' ')).current_dir(&self.cluster);
-        command.envs(tools::wrong_clock(&self.clock_offset));
+        command.envs(self.clock.clone());
         command
     }
 
