@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use crate::balance::{Balancer, BalancerSettings, Policy};
+use crate::balance::{Balancer, BalancerSettings};
 use crate::client::Client;
 use crate::error::Error;
 use crate::name::host::is_single_label;
@@ -116,7 +116,9 @@ impl Directory {
             .values()
             .chain([&self.settings])
             .map(|settings| &settings.policy)
-            .find(|policy| policy.may_hash() && !matches!(policy, Policy::Custom { .. }));
+            .find(|policy| {
+                policy.may_hash() && !matches!(policy, crate::balance::Policy::Custom { .. })
+            });
         let Some(policy) = hash_policy else {
             return Ok(());
         };
