@@ -14,7 +14,7 @@ use super::{begin, eviction, request, watchdog};
 use crate::error::Error;
 use crate::hosts::{Host, Hosts};
 use crate::remote::Remote;
-use crate::row::{self};
+use crate::row;
 use crate::{hosts, store};
 
 pub(super) fn outcome(phase: Phase) -> &'static str {

@@ -11,7 +11,7 @@ use super::begin;
 use super::lease::Lease;
 use crate::error::Error;
 use crate::remote::Remote;
-use crate::row::{self};
+use crate::row;
 
 /// How often a command looks for an active bridge.
 const POLL: Duration = Duration::from_millis(200);
@@ -59,6 +59,7 @@ pub(super) async fn exchange(
     request: &Request,
     stop: impl Future<Output = Result<(), Error>>,
 ) -> Result<Option<Response>, Error> {
+    // A move that is still stored in keys has no place for requests.
     row::open(own).await?;
 
     // The request ends with this command, so that no bridge carries it out much later.
