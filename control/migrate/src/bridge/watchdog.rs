@@ -174,7 +174,8 @@ async fn register(
 
     // While a bridge is alive, a working check reports that its transaction failed at one of the
     // bridge's keys, whose names contain `BRIDGE`. Any other output means that the check does not
-    // get that far.
+    // get that far. A rate limit says nothing: the bridge's own requests use it up, and they end
+    // when the watchdog is needed.
     if present
         .keys()
         .cloned()
@@ -182,7 +183,8 @@ async fn register(
     {
         let mut outputs = present.values().map(|check| text(check, "Output"));
         return outputs
-            .find(|output| !output.is_empty() && !output.contains(BRIDGE))
+            .filter(|output| !output.is_empty() && !output.contains(": 429 "))
+            .find(|output| !output.contains(BRIDGE))
             .map_or(Ok(()), |output| Err(Error::Failed(output)));
     }
 
