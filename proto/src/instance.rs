@@ -13,6 +13,9 @@ pub const STARTED_META: &str = "callboard-started";
 /// The metadata key of an instance whose port is one of UDP. The TCP port of that number may belong
 /// to another service, so no balancer chooses the instance.
 pub const UDP_META: &str = "callboard-udp";
+/// The key in the metadata of an instance that applies its rate limits, but responds to no load
+/// probes.
+pub const LIMITS_META: &str = "callboard-limits";
 
 /// How often an instance is selected, relative to the other instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

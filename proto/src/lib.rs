@@ -13,6 +13,8 @@
 //! - [`acl`]: access control: resources, rules, and how they are evaluated;
 //! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know
 //!   them;
+//! - [`browser`]: which requests of browsers a port without tokens refuses;
+//! - [`conceal`]: URLs and routes without what may be a secret;
 //! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
 //! - [`rfc3339`]: times as text;
 //! - [`encoding`]: the text of a file; [`spelling`]: the name that a misspelt one means;
@@ -30,9 +32,11 @@ pub mod api;
 pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
+pub mod browser;
 pub mod check;
 pub mod check_type;
 pub mod clock;
+pub mod conceal;
 pub mod condition;
 mod config_api;
 pub mod config_entry;

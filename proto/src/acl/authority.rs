@@ -117,6 +117,15 @@ impl Authority {
         self.decide(resource, grant, level)
     }
 
+    /// Returns whether the rule that applies to a resource is one for a prefix of its name.
+    #[must_use]
+    pub fn is_by_prefix(&self, resource: Resource, name: &str) -> bool {
+        let name = folded(resource, name);
+        self.tables.get(&resource).is_some_and(|table| {
+            !table.exact.contains_key(&*name) && table.longest_prefix(&name).is_some()
+        })
+    }
+
     /// Returns whether the action is allowed on every possible name with a prefix.
     #[must_use]
     pub fn allows_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {

@@ -81,15 +81,32 @@ fn shown_definition(check: &Check) -> serde_json::Value {
         .collect()
 }
 
+/// Leaves out the fields that may have a secret, and the credentials in the URL.
+fn public_definition(mut definition: serde_json::Value) -> serde_json::Value {
+    if let Some(fields) = definition.as_object_mut() {
+        fields.retain(|name, _| {
+            is_known_field(name) && !["Header", "Body", "ScriptArgs"].contains(&name.as_str())
+        });
+        if let Some(serde_json::Value::String(url)) = fields.get_mut("HTTP") {
+            *url = crate::conceal::url(url);
+        }
+    }
+    definition
+}
+
+const FIELDS: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP \
+                      TCPUseTLS UDP GRPC GRPCUseTLS H2PING H2PingUseTLS OSService Interval \
+                      Timeout TTL OutputMaxSize ScriptArgs Shell DockerContainerID \
+                      DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
+
+fn is_known_field(name: &str) -> bool {
+    FIELDS.split(' ').any(|known| known == name)
+}
+
 /// Spells a field of a definition as Consul does. An unknown name stays as it is.
 fn consul_spelling(name: String) -> String {
-    const NAMES: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP \
-                         TCPUseTLS UDP GRPC GRPCUseTLS H2PING H2PingUseTLS OSService Interval \
-                         Timeout TTL OutputMaxSize ScriptArgs Shell DockerContainerID \
-                         DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
-
     let without_underscores = name.replace('_', "");
-    NAMES
+    FIELDS
         .split(' ')
         .find(|spelling| spelling.eq_ignore_ascii_case(&without_underscores))
         .map_or(name, str::to_owned)
@@ -116,7 +133,12 @@ impl HealthCheck {
         text_facts::condition_of_check(self.id.as_str(), &self.notes, &self.output)
     }
 
-    /// Converts a row to its response format.
+    /// Adds the secrets of the definition of `check`, for a reader who may write it.
+    pub fn reveal(&mut self, check: &Check) {
+        self.definition = shown_definition(check);
+    }
+
+    /// Converts a row to its response format, without the secrets of its definition.
     #[must_use]
     pub fn of(check: &Check) -> HealthCheck {
         let definition = check.definition.as_deref();
@@ -134,7 +156,7 @@ impl HealthCheck {
             interval: duration_text(definition.map(|definition| definition.interval)),
             timeout: duration_text(definition.map(|definition| definition.timeout)),
             exposed_port: 0,
-            definition: shown_definition(check),
+            definition: public_definition(shown_definition(check)),
             create_index: check.created,
             modify_index: check.modified,
         }

@@ -1,5 +1,5 @@
 //! The condition of a permission. Where applications differ in how they read a request, a
-//! permission that denies also matches the other readings.
+//! permission that denies matches if any reading does, and one that allows only if all do.
 
 use std::ops::Range;
 
@@ -70,6 +70,28 @@ pub enum Comparison {
     Contains,
     /// The text is a regular expression that matches all its bytes.
     Regex,
+}
+
+/// The conditions under which applications take a request for one to a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PathReadings {
+    /// Some of them do.
+    pub some: Condition,
+    /// All of them do.
+    pub every: Condition,
+}
+
+impl PathReadings {
+    /// For an exact path, a prefix or a pattern.
+    #[must_use]
+    pub fn of(comparison: Comparison, text: &str) -> PathReadings {
+        let some = path_condition(comparison, text, Action::Deny);
+        let every = path_condition(comparison, text, Action::Allow);
+        PathReadings {
+            some: Any(vec![some, hidden_dots()]),
+            every: All(vec![every, not(hidden_dots())]),
+        }
+    }
 }
 
 use Comparison::{Contains, Exact, Prefix, Regex, Suffix};
@@ -173,7 +195,7 @@ fn method_condition(methods: &[String], action: Action) -> Condition {
 }
 
 /// Returns the condition on the path. It allows only the normal form of `text`, but denies every
-/// spelling of it.
+/// spelling of it. Many routers ignore the case of a path, and a slash at its end.
 fn path_condition(comparison: Comparison, text: &str, action: Action) -> Condition {
     // The path of a request is normalized before it is compared.
     let normal = match comparison {
@@ -187,14 +209,36 @@ fn path_condition(comparison: Comparison, text: &str, action: Action) -> Conditi
         _ => text.to_owned(),
     };
 
+    // The last segment may have parameters, as in `/admin;a=b`.
+    let segments = normal.strip_suffix('/').filter(|rest| !rest.is_empty());
+    let whole = || format!("(?i){}(?:;[^/]*)?", spellings(segments.unwrap_or(&normal)));
+
     match (action, comparison) {
+        (Action::Allow, Regex) => allowed_path_pattern(text),
         (Action::Allow, _) => Part::Path.is(comparison, &normal),
-        // The last segment may have parameters, as in `/admin;a=b`.
-        (Action::Deny, Exact) => {
-            Part::Path.is(Regex, &format!("{}(?:;[^/]*)?", spellings(&normal)))
+        (Action::Deny, Exact) => Part::Path.is(Regex, &format!("{}(?:{SLASH})?", whole())),
+        (Action::Deny, Prefix) if segments.is_some() => {
+            Part::Path.is(Regex, &format!("{}(?:{SLASH}.*)?", whole()))
         }
-        (Action::Deny, Prefix) => Part::Path.is(Regex, &format!("{}.*", spellings(&normal))),
+        (Action::Deny, Prefix) => Part::Path.is(Regex, &format!("(?i){}.*", spellings(&normal))),
         (Action::Deny, _) => denied_path_pattern(text),
+    }
+}
+
+/// Returns the condition for an allowed pattern. `/admin;.css` matches `.*\.css`, but a server may
+/// read it as `/admin`. So a pattern allows no unusual path, unless it is a mere prefix.
+fn allowed_path_pattern(pattern: &str) -> Condition {
+    let matches = Part::Path.is(Regex, pattern);
+    let start = pattern.trim_start_matches('^').trim_end_matches('$');
+    let is_prefix = start.strip_suffix(".*").is_some_and(|start| {
+        let mut signs = start.chars();
+        signs.all(|sign| sign.is_ascii_alphanumeric() || "/_-".contains(sign))
+    });
+
+    if is_prefix {
+        matches
+    } else {
+        All(vec![matches, not(Part::Path.is(Regex, UNUSUAL_PATH))])
     }
 }
 
@@ -211,9 +255,14 @@ fn denied_path_pattern(pattern: &str) -> Condition {
         unusual.push(Part::Path.is(Contains, "%"));
     }
 
-    let same_start = Part::Path.is(Regex, &format!("{}.*", spellings(literal_start(pattern))));
+    let same_start = Part::Path.is(
+        Regex,
+        &format!("(?i){}.*", spellings(literal_start(pattern))),
+    );
     Any(vec![
+        // Without regard to case, a negated class would match less.
         Part::Path.is(Regex, pattern),
+        Part::Path.is(Regex, &format!("(?i)(?:{})/?", without_anchors(pattern))),
         All(vec![Any(unusual), same_start]),
     ])
 }

@@ -10,7 +10,7 @@ mod decision;
 mod incoming_http;
 mod path;
 
-pub use condition::{Comparison, Condition, Part, check_permission};
+pub use condition::{Comparison, Condition, Part, PathReadings, check_permission};
 pub use decision::{Decision, decisions, requires_jwt};
 pub use incoming_http::{EscapedSlashes, IncomingHttp, Underscores};
 pub use path::normal_path;

@@ -181,7 +181,7 @@ async fn register(
         .cloned()
         .eq(transactions.keys().map(check_id))
     {
-        let mut outputs = present.values().map(|check| text(check, "Output"));
+        let outputs = present.values().map(|check| text(check, "Output"));
         return outputs
             .filter(|output| !output.is_empty() && !output.contains(": 429 "))
             .find(|output| !output.contains(BRIDGE))
