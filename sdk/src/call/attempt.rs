@@ -30,6 +30,7 @@ use crate::net::{
     Bounds, ConnectError, GRPC_STATUS, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
     has_header,
 };
+use crate::route::CallView;
 use crate::snapshot::Member;
 
 /// Called with the endpoint of each attempt when it begins.
@@ -158,6 +159,13 @@ impl<T> AttemptSettings<'_, T> {
     {
         let limit = self.time_limit(open.begun);
         let mut is_second_send = false;
+
+        let endpoint = open.picked.endpoint();
+        self.plan.await_certificate(endpoint).await;
+        let admitted = self
+            .plan
+            .admit(&self.target, endpoint, Some(&CallView::of(&request)));
+        admitted.map_err(Failure::of_gate)?;
 
         loop {
             // The second send asks for a new connection instead of a pooled one.
@@ -641,6 +649,17 @@ impl<B> Failure<B> {
             outcome: None,
             reason: Reason::Request,
             cause,
+            request: None,
+        }
+    }
+
+    /// The caller itself refuses the request. Nothing was sent.
+    #[cold]
+    fn of_gate(rejection: Rejection) -> Self {
+        Self {
+            outcome: None,
+            reason: Reason::Connect,
+            cause: rejection.into(),
             request: None,
         }
     }

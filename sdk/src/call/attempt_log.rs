@@ -22,6 +22,7 @@ use crate::balance::PickGuard;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
 use crate::retry::{ATTEMPT, may_try_another, repeats_max};
+use crate::route::CallView;
 use crate::snapshot::Member;
 
 /// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
@@ -412,6 +413,9 @@ impl<'a> AttemptLog<'a> {
         while let Some(picked) = next.take() {
             let attempt = self.begin(picked);
             let member = Arc::clone(attempt.picked.member());
+            self.plan.await_certificate(member.endpoint()).await;
+            let attempt = self.admit(attempt, None)?;
+
             let opening = pin!(open(self.target, member).instrument(attempt.span.0.clone()));
 
             match Deadline::within(self.plan.limits.deadline, opening).await {
@@ -430,6 +434,30 @@ impl<'a> AttemptLog<'a> {
         }
 
         Err(self.take_error())
+    }
+
+    /// Returns an attempt that may go on, with the request `call` if that is one of HTTP. Otherwise
+    /// the call has failed.
+    pub(crate) fn admit(
+        &mut self,
+        attempt: OpenAttempt,
+        call: Option<&CallView<'_>>,
+    ) -> Result<OpenAttempt, Box<CallError>> {
+        match self
+            .plan
+            .admit(&self.target, attempt.picked.endpoint(), call)
+        {
+            Ok(()) => Ok(attempt),
+            Err(rejection) => {
+                self.fail(
+                    attempt,
+                    Outcome::ConnectFailed,
+                    Reason::Connect,
+                    rejection.into(),
+                );
+                Err(self.take_error())
+            }
+        }
     }
 
     /// Records a failed attempt and its outcome for the endpoint.
@@ -536,14 +564,15 @@ impl<'a> AttemptLog<'a> {
         })
     }
 
-    /// Returns the likely cause if the call was in plaintext, and an instance in the mesh has ended
-    /// its connection.
+    /// Returns the likely cause if the call would be in plaintext to an instance in the mesh. That
+    /// ends the connection if it has left permissive mode before this caller learned of it.
     fn explain_plaintext(&self) -> Option<Cause> {
         // An HTTP/2 connection can end before it has taken the request, which then counts as unsent.
-        let was_ended = self
-            .failed
-            .iter()
-            .any(|attempt| attempt.reason == Reason::Broken || attempt.cause.is::<hyper::Error>());
+        let was_ended = self.failed.iter().any(|attempt| {
+            attempt.reason == Reason::Broken
+                || attempt.cause.is::<hyper::Error>()
+                || Rejection::of(&*attempt.cause) == Some(Rejection::Plaintext)
+        });
 
         let call = self.plan.destination.mesh.plaintext()?;
         (self.met_mesh && was_ended).then(|| NeedsMutualTls(call).into())

@@ -43,6 +43,8 @@ pub(crate) struct Destination {
     pub(super) rules: Option<Arc<ServiceRules>>,
     pub(super) stats: Arc<CallStats>,
     pub(crate) mesh: MeshAccess,
+    /// Whether its endpoints are those in the mesh, to which every call has mutual TLS.
+    pub(super) is_in_mesh: bool,
     marks_requests: Arc<AtomicBool>,
 }
 
@@ -57,6 +59,7 @@ impl Destination {
             .map(|source| source.marks_requests())
             .unwrap_or_default();
         Self {
+            is_in_mesh: is_in_mesh(&balancer),
             balancer,
             budget,
             rules,
@@ -109,7 +112,7 @@ impl Destination {
         budget: Arc<RetryBudget>,
     ) -> Self {
         let mut destination = Self::new(balancer, budget);
-        if !is_in_mesh(&destination.balancer) {
+        if !destination.is_in_mesh {
             destination.mesh = MeshAccess::Plaintext(adapter);
         }
         destination
@@ -159,7 +162,7 @@ impl Destination {
             },
             // The cache has no snapshot of a service without instances, but its rules may lead
             // to another service.
-            () = rules.until_followed() => {}
+            () = rules.until_followed() => rules.settle().await,
         }
     }
 

@@ -1,8 +1,7 @@
 //! How calls reach an instance that is in the mesh, and why some do so in plaintext.
 //!
-//! Plaintext is not refused beforehand, because permissive mode and exposed paths admit it. An
-//! instance that does not admit it only ends the connection. So the caller adds the reason and the
-//! remedy to its error, and logs them once.
+//! `gate` lets plaintext go only to a service in permissive mode. Otherwise the error of the call
+//! has the reason and the remedy, which are also logged once.
 
 use std::sync::{Arc, Once};
 

@@ -4,6 +4,7 @@
 //! Every way to call takes one path. `destination` waits for the registry's first responses, `plan`
 //! applies rules and settings, and `attempt_log` picks endpoints and records failures. For HTTP,
 //! `retry_loop` runs the attempts over a `transport`; for connections, `attempt_log` does.
+//! Both ask `gate` before each attempt.
 //! [`HttpService`], [`Connector`] and the adapters all enter this path. Users of the SDK start with
 //! the [`guide`].
 
@@ -15,6 +16,8 @@ mod attempt;
 mod attempt_log;
 mod attempt_outcome;
 mod caller_identity;
+mod caller_intentions;
+mod caller_limits;
 mod capacity_refusals;
 pub(crate) mod classify;
 pub(crate) mod dead_server;
@@ -22,6 +25,7 @@ mod deadline;
 pub(crate) mod declared_protocol;
 mod destination;
 mod fault;
+mod gate;
 mod health_paths;
 mod hedge;
 mod hedged_attempt;

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -19,6 +19,8 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::caller_intentions::CallerIntentions;
+use super::caller_limits::CallerLimits;
 use super::own_datacenter;
 use super::resolved_rules::ResolvedRules;
 use crate::balance::BalancerSettings;
@@ -71,6 +73,8 @@ pub(crate) struct ServiceRules {
     rules_watch: Weak<RulesWatch>,
     /// Whether the first calls have waited for the rules, so that later ones need not.
     settled: AtomicBool,
+    pub(super) intentions: Arc<CallerIntentions>,
+    pub(super) limits: Arc<CallerLimits>,
 }
 
 impl std::fmt::Debug for ServiceRules {
@@ -84,7 +88,12 @@ impl std::fmt::Debug for ServiceRules {
 impl ServiceRules {
     /// Returns whether calls no longer wait for the rules.
     pub(super) fn is_settled(&self) -> bool {
-        self.settled.load(Relaxed)
+        self.settled.load(Relaxed) && self.intentions.is_for_caller()
+    }
+
+    /// Returns the called name, which may have a port and a datacenter.
+    pub(super) fn service(&self) -> &str {
+        &self.service
     }
 
     /// Returns the datacenter in the name of the service.
@@ -111,7 +120,9 @@ impl ServiceRules {
             let mut state = self.state();
             let known = state.wait_for(|state| !matches!(state, RulesState::Unknown));
             // After the timeout, calls go on without the rules.
-            _ = tokio::time::timeout(rules_watch.first_response_timeout, known).await;
+            let timeout = rules_watch.first_response_timeout;
+            let rules = async { drop(tokio::time::timeout(timeout, known).await) };
+            tokio::join!(rules, self.intentions.settle(timeout));
         }
         self.settled.store(true, Relaxed);
     }
@@ -149,6 +160,8 @@ pub(crate) struct RulesWatch {
     published: watch::Sender<PublishedEntries>,
     /// Restarts the query of each kind.
     restart_query: [Notify; KINDS.len()],
+    intentions: Arc<CallerIntentions>,
+    limits: Arc<CallerLimits>,
 }
 
 type EntriesByKind = [Vec<ConfigEntry>; KINDS.len()];
@@ -179,6 +192,7 @@ impl RulesWatch {
         registry: RegistryHandle,
         watch: Arc<WatchListing>,
         datacenter: String,
+        caller: Arc<OnceLock<String>>,
         first_response_timeout: Duration,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -191,6 +205,8 @@ impl RulesWatch {
             changed: Notify::new(),
             published: watch::Sender::default(),
             restart_query: Default::default(),
+            intentions: Arc::new(CallerIntentions::new(caller)),
+            limits: Arc::default(),
         })
     }
 
@@ -216,6 +232,8 @@ impl RulesWatch {
             state: watch::Sender::new(RulesState::Unknown),
             rules_watch: Arc::downgrade(self),
             settled: AtomicBool::new(false),
+            intentions: Arc::clone(&self.intentions),
+            limits: Arc::clone(&self.limits),
         });
 
         self.inputs.lock().services.push(Arc::downgrade(&rules));
@@ -269,6 +287,7 @@ impl RulesWatch {
             splitters,
             routers,
             defaults,
+            self.intentions.run(&self.registry, cache_dir),
             self.fall_back_to_cache(is_cached),
             self.find_datacenter(datacenter_store),
             self.follow_changes(writer)
@@ -430,6 +449,7 @@ impl RulesWatch {
                 services = inputs.services.iter().filter_map(Weak::upgrade).collect();
             }
 
+            self.limits.update(&entries);
             // Subscribers of `declarations` read the entries themselves, not the compiled rules.
             self.published.send_modify(|published| {
                 published.entries = Arc::clone(&entries);

@@ -10,8 +10,8 @@ use ::http::{
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use callboard_proto::CheckStatus;
 use callboard_proto::definition::HttpProbe;
+use callboard_proto::{CheckStatus, conceal};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -39,15 +39,16 @@ pub(crate) async fn run(
     output_max: usize,
     deadline: Instant,
 ) -> Result<ProbeResponse, ProbeError> {
-    let with_target =
-        |error: ProbeError| error.during(format_args!("HTTP {} {}", probe.method, probe.url));
+    // Every token that reads the service reads the output.
+    let target = format!("HTTP {} {}", probe.method, conceal::url(&probe.url));
+    let with_target = |error: ProbeError| error.during(format_args!("{target}"));
 
     let mut hop = Hop::from_definition(probe).map_err(with_target)?;
     for _ in 0..=REDIRECTS_MAX {
         let response = hop.send(network, probe, output_max, deadline).await;
         match response.map_err(with_target)? {
             HopResponse::Final { status, line, body } => {
-                let output = format!("HTTP {} {}: {line} Output: {body}", probe.method, probe.url);
+                let output = format!("{target}: {line} Output: {body}");
                 return Ok(ProbeResponse::new(grade(status), output));
             }
             HopResponse::Redirect { status, location } => {
@@ -211,6 +212,7 @@ impl Hop {
     /// Returns the request that a redirect asks for.
     fn follow(mut self, status: StatusCode, location: &str) -> Result<Hop, ProbeError> {
         let next = redirect::resolve(&self.uri, location).ok_or_else(|| {
+            let location = conceal::url(location);
             ProbeError::new(format!("redirected to {location:?}, which is no URL"))
         })?;
 

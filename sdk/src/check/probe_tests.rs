@@ -128,6 +128,7 @@ async fn the_http_status_is_the_status() {
     ] {
         let url = format!("{url}/{path}");
         let report = run(Probe::Http(http(&url))).await;
+        let url = callboard_proto::conceal::url(&url);
         let line = path.replace('-', " ");
         // These two statuses have no body, regardless of what the server sends.
         let body = if path.starts_with("204") || path.starts_with("304") {

@@ -1,7 +1,7 @@
 //! The client handle: starts watches and balancers, and shuts down everything that the client has
 //! started.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ pub(super) struct Started {
     /// Ends the task that obtains the certificate for calls into the mesh.
     #[cfg(feature = "tls")]
     pub(super) certificate: OnceLock<DropGuard>,
+    /// The services for which a rate limiter was made, by their lower-case names.
+    pub(super) rate_limited: Mutex<HashSet<String>>,
     /// The rules that calls follow, by watch and settings.
     pub(super) service_rules: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
 }
@@ -221,6 +223,7 @@ impl Client {
             registry.clone(),
             watch_service,
             config.datacenter.clone().unwrap_or_default(),
+            Arc::clone(&self.base.identity.name),
             config.discover_timeout,
         );
 

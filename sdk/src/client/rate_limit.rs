@@ -10,11 +10,17 @@ impl Client {
     /// Follows the rate limits that the registry sets for each instance of a service. The paths of
     /// the service's HTTP checks are exempt. [`crate::server::rate_limit`] has an example.
     ///
+    /// Call it before [`Self::register`], which then tells the registry that the limits are applied.
+    ///
     /// # Errors
     /// As [`super::KvApi::watch`].
     pub fn rate_limiter(&self, service: &Service) -> Result<RateLimiter, Error> {
         let config = &self.base.config;
         let name = service.name();
+        self.started
+            .rate_limited
+            .lock()
+            .insert(name.to_ascii_lowercase());
 
         // A scope of its own keeps the file apart from that of the service's instances.
         let scope = format!(

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tracing::warn;
 
+use callboard_proto::instance::LIMITS_META;
+
 use super::base::api_settings;
 use super::handle::{Client, HeartbeatThread};
 use crate::error::Error;
@@ -25,7 +27,7 @@ impl Client {
     /// [`Error::Status`] when the registry refuses it (4xx), [`Error::NotRegistered`] when it was
     /// not confirmed within the timeout that [`Service::patience`] sets. After either error, no
     /// further attempt to register is made.
-    pub async fn register(&self, service: Service) -> Result<Registered, Error> {
+    pub async fn register(&self, mut service: Service) -> Result<Registered, Error> {
         let registry = &self.base.registry;
         let config = &self.base.config;
         registry.ensure_open()?;
@@ -34,6 +36,12 @@ impl Client {
         // a caller.
         let caller = &self.base.traffic.caller;
         caller.get_or_init(|| service.name().to_owned());
+
+        // The registry reports limits that an instance does not apply as a problem.
+        let name = service.name().to_ascii_lowercase();
+        if self.started.rate_limited.lock().contains(&name) && !service.is_probed() {
+            service = service.meta(LIMITS_META, "true");
+        }
 
         // Heartbeats have their own thread and connections, so that a busy application does not
         // delay them. The settings can turn that off.

@@ -1,4 +1,4 @@
-//! Why the other side has refused a connection, and how that is told on the wire.
+//! Why a call was refused, and how the other side tells that on the wire.
 //!
 //! A port of the mesh denies a raw connection by the TLS alert `access_denied`. It answers plaintext
 //! in the caller's protocol, as far as the first bytes show it.
@@ -10,7 +10,7 @@ use callboard_proto::api::traffic::FailureCount;
 
 use crate::endpoint::Failure;
 
-/// Why a connection was refused.
+/// Why a connection or a request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejection {
@@ -33,6 +33,9 @@ pub enum Rejection {
     /// The certificate of the other side is from an unknown CA, or for another name.
     #[error("{}", FailureCount::CERTIFICATE_UNTRUSTED)]
     CertificateUntrusted,
+    /// The caller has used up the rate limit of an instance that does not enforce it itself.
+    #[error("the {} of the instance is reached", FailureCount::RATE_LIMITED)]
+    RateLimited,
 }
 
 /// An error of TLS, with the words that explain it.
@@ -81,6 +84,7 @@ impl Rejection {
         match self {
             Self::Denied => Failure::Denied,
             Self::Plaintext => Failure::Plaintext,
+            Self::RateLimited => Failure::RateLimited,
             Self::CertificateTime => Failure::CertificateTime,
             Self::CertificateUntrusted => Failure::CertificateUntrusted,
         }

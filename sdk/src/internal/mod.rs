@@ -98,7 +98,7 @@ pub mod net {
 
 /// The rule by which a control node accepts rate limits.
 pub mod rate_limit {
-    pub use crate::rate_limit::validate;
+    pub use crate::route::limits::{has_limits, validate};
 }
 
 /// The results of checks, and the end of streams in a drain.

@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 use super::caller::{Caller, Peer};
 use super::identity::Mesh;
 use super::peer_verifier::Gate;
-use super::rbac::Refusal;
 use super::refuse::{HTTP2_PREFACE, close, plaintext_reply};
 use super::stream::MeshStream;
 use crate::error::{Cause, Error, Rejection, chain, explain_tls};
 use crate::net::spiffe_id;
+use crate::route::rbac::Refusal;
 
 /// How long a TLS handshake may take.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

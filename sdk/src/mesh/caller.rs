@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::identity::Mesh;
 use super::prepare::prepare;
-use super::rbac::Refusal;
+use crate::route::rbac::Refusal;
 use crate::route::{CallView, Spelling};
 
 /// How long a denied request may stay open before its connection is closed.

@@ -10,24 +10,20 @@ use callboard_proto::Index;
 use callboard_proto::api::meta::{DEFAULT_ACL_POLICY, DEFAULT_INTENTION_POLICY};
 use callboard_proto::api::query::{Consistency, ReadOptions, escape};
 use callboard_proto::config_entry::Action;
-use callboard_proto::json::null_as_empty;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 use tracing::{info, warn};
 
-use super::rbac::{IntentionRow, RbacPolicy, Refusal};
 use super::renewal::{CACHE_AFTER, read_cache};
 use crate::error::{Error, chain};
 use crate::registry::{Api, ApiResponse, RegistryHandle};
 use crate::route::CallView;
+use crate::route::rbac::{IntentionRow, Listing, RbacPolicy, Refusal, UNNAMED_CALLER};
 use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{BlockingQuery, QueryLoop, Update, from_json, query_settings};
 
 /// How often to poll a registry whose responses have no index, such as Consul 1.7.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A caller that no intention names.
-const UNNAMED_CALLER: &str = "callboard-unnamed-caller";
 
 /// The live intentions of a service; clones share them. Returned by [`super::Mesh::intentions`].
 #[derive(Clone)]
@@ -47,14 +43,6 @@ impl State {
     fn is_settled(&self, is_final: fn(&Error) -> bool) -> bool {
         self.policy.is_some() || self.error.as_ref().is_some_and(is_final)
     }
-}
-
-/// What decisions depend on: the content of the cache file.
-#[derive(PartialEq, Serialize, Deserialize)]
-struct Listing {
-    #[serde(deserialize_with = "null_as_empty")]
-    rows: Vec<IntentionRow>,
-    default: Action,
 }
 
 impl Intentions {

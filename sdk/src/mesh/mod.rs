@@ -3,7 +3,7 @@
 //! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials`
 //! keeps current without dropping a connection. Both sides present one, and `peer_verifier` checks
 //! the other side's: a caller verifies the name of the service that it calls, and a server
-//! authorizes the caller by its intentions (`rbac`; see [`guide`]). Works with every proxy that has
+//! authorizes the caller by its intentions (see [`guide`]). Works with every proxy that has
 //! a certificate of the same CA.
 
 #[doc = page!("docs/intentions.md")]
@@ -17,7 +17,6 @@ mod intentions;
 mod peer_verifier;
 pub(crate) mod plaintext;
 mod prepare;
-mod rbac;
 mod refuse;
 mod renewal;
 mod settings;
@@ -29,5 +28,6 @@ pub use identity::Mesh;
 pub use intentions::Intentions;
 #[cfg(feature = "axum")]
 pub(crate) use plaintext::Plaintext;
-pub use rbac::Refusal;
 pub use stream::MeshStream;
+
+pub use crate::route::rbac::Refusal;

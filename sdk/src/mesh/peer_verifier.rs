@@ -13,8 +13,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, Error};
 
 use super::credentials::Credentials;
-use super::rbac::Refusal;
 use crate::net::{signature_methods, spiffe_id};
+use crate::route::rbac::Refusal;
 
 #[derive(Debug)]
 pub(super) struct PeerVerifier {

@@ -8,21 +8,28 @@ use callboard_proto::api::decode::Unknown;
 use serde_json::Value;
 use tracing::{info, warn};
 
-use super::limits::Limits;
 use crate::error::{Cause, chain};
+use crate::route::limits::{Buckets, Limits};
 use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{QueryLoop, Update};
+
+/// The limits of this instance, with what requests have used of them.
+#[derive(Debug, Default)]
+pub(super) struct InForce {
+    pub(super) limits: Limits,
+    pub(super) buckets: Buckets,
+}
 
 /// Replaces the limits of a limiter.
 pub(super) struct Follower {
     service: String,
-    limits: Arc<ArcSwap<Limits>>,
+    limits: Arc<ArcSwap<InForce>>,
     /// The value of `RateLimits` that is in effect.
     written: Value,
 }
 
 impl Follower {
-    pub(super) fn new(service: &str, limits: Arc<ArcSwap<Limits>>) -> Self {
+    pub(super) fn new(service: &str, limits: Arc<ArcSwap<InForce>>) -> Self {
         Self {
             service: service.to_owned(),
             limits,
@@ -85,7 +92,8 @@ impl Follower {
         match Limits::parse(&written, Unknown::Ignore) {
             Ok(limits) => {
                 info!(service = self.service, limits = %written, "rate limits applied");
-                self.limits.store(Arc::new(limits));
+                let buckets = limits.buckets();
+                self.limits.store(Arc::new(InForce { limits, buckets }));
                 self.written = written;
                 true
             }

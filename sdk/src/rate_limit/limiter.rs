@@ -7,8 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use http::Request;
 
-use super::follow::Follower;
-use super::limits::Limits;
+use super::follow::{Follower, InForce};
 use crate::call::HealthPaths;
 use crate::error::Error;
 use crate::registry::RegistryHandle;
@@ -20,7 +19,7 @@ use crate::watch::last_good_file::Store;
 /// [`crate::Client::rate_limiter`].
 #[derive(Clone)]
 pub struct RateLimiter {
-    limits: Arc<ArcSwap<Limits>>,
+    limits: Arc<ArcSwap<InForce>>,
     health_paths: Arc<HealthPaths>,
     /// Keeps the client and the query running.
     _alive: Arc<dyn Send + Sync>,
@@ -70,12 +69,13 @@ impl RateLimiter {
     /// Counts a request, and returns whether it may be served.
     #[must_use]
     pub fn admit<B>(&self, request: &Request<B>) -> bool {
-        let limits = self.limits.load();
+        let in_force = self.limits.load();
+        let InForce { limits, buckets } = &**in_force;
         if limits.is_empty() {
             return true;
         }
         // No limit may refuse a health check.
-        self.health_paths.is_check(request) || limits.take(&CallView::of(request))
+        self.health_paths.is_check(request) || limits.take(buckets, &CallView::of(request))
     }
 }
 

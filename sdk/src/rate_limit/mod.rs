@@ -4,8 +4,6 @@
 mod follow;
 mod layer;
 mod limiter;
-mod limits;
 
 pub use layer::{RateLimit, RateLimitLayer};
 pub use limiter::RateLimiter;
-pub use limits::validate;

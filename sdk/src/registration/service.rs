@@ -189,7 +189,6 @@ impl Service {
     }
 
     /// Returns whether a port for load probes is advertised.
-    #[cfg(feature = "axum")]
     pub(crate) fn is_probed(&self) -> bool {
         self.request.meta.contains_key(crate::load::PROBE_META)
     }

@@ -37,4 +37,15 @@ impl<'a> CallView<'a> {
                 .map(|source| source.0),
         }
     }
+
+    /// As [`Self::of`], for the head alone.
+    #[cfg(feature = "tower")]
+    pub(crate) fn of_head(head: &'a http::request::Parts) -> Self {
+        Self {
+            method: &head.method,
+            uri: &head.uri,
+            headers: &head.headers,
+            source: head.extensions.get::<SourceAddress>().map(|it| it.0),
+        }
+    }
 }

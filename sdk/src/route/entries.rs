@@ -40,6 +40,12 @@ impl Entries {
             && self.defaults.is_empty()
     }
 
+    /// Returns each service with a value of `RateLimits`, by its lower-case name.
+    pub(crate) fn rate_limits(&self) -> impl Iterator<Item = (&str, &serde_json::Value)> {
+        let defaults = self.defaults.iter();
+        defaults.filter_map(|(name, entry)| Some((name.as_str(), entry.rate_limits.as_ref()?)))
+    }
+
     pub(crate) fn defaults(&self, service: &str) -> Option<&ServiceDefaults> {
         self.defaults.get(&service.to_ascii_lowercase())
     }

@@ -2,18 +2,21 @@
 //!
 //! `entries` contains the four kinds of config entries that clients follow, `compile` converts the
 //! entries of one service into `rules`, which return the target of a call with its changes,
-//! timeouts and retries. `call` watches the entries and applies the result. For users see
+//! timeouts and retries. `rbac` decides by intentions and `limits` by rate limits, both with
+//! `conditions`. `call` watches the entries and applies the result. For users see
 //! [`crate::call::route::guide`].
 
 mod branch;
 mod call_view;
 mod change;
 mod compile;
+mod conditions;
 mod entries;
 mod error;
 mod hash;
+pub(crate) mod limits;
 mod matcher;
-mod normal_path;
+pub(crate) mod rbac;
 mod retry;
 mod rules;
 mod spelling;
@@ -25,8 +28,6 @@ mod visit;
 
 pub use call_view::{CallView, SourceAddress};
 pub use error::RuleError;
-pub(crate) use matcher::Matcher;
-pub(crate) use normal_path::normalized;
 
 pub use self::{
     change::{HeaderChanges, Rewrite},

@@ -7,7 +7,7 @@ use callboard_proto::Index;
 use callboard_proto::api::intention::IntentionShown;
 use callboard_proto::api::query::escape;
 use callboard_proto::config_entry::ConfigEntry;
-use callboard_proto::intention::{ANY, Intention};
+use callboard_proto::intention::{End, Intention};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use serde_json::{Value, json};
 
@@ -35,10 +35,14 @@ static CA: LazyLock<Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error>> =
 pub(super) fn handle(state: &State, call: &Call<'_>) -> Option<Reply> {
     let (body, index) = match call.path {
         "/v1/agent/connect/ca/roots" | "/v1/connect/ca/roots" => (roots(), CA_INDEX),
-        "/v1/connect/intentions/match" if call.params.get("by") == Some("destination") => (
-            intentions(state, call.params.get("name")?),
-            state.config_index,
-        ),
+        "/v1/connect/intentions/match" => {
+            let end = match call.params.get("by")? {
+                "source" => End::Source,
+                _ => End::Destination,
+            };
+            let matched = intentions(state, end, call.params.get("name")?);
+            (matched, state.config_index)
+        }
         _ => (
             leaf(&call.path_after("/v1/agent/connect/ca/leaf/")?),
             CA_INDEX,
@@ -96,19 +100,16 @@ fn leaf(service: &str) -> Result<Value, Cause> {
 }
 
 /// Lists the intentions whose destination is a service or `*`.
-fn intentions(state: &State, service: &str) -> Result<Value, Cause> {
+fn intentions(state: &State, end: End, service: &str) -> Result<Value, Cause> {
     let mut rows = Vec::new();
-    for destination in [service, ANY] {
-        let key = ("service-intentions".to_owned(), destination.to_owned());
-        let Some(stored) = state.config.get(&key) else {
-            continue;
-        };
+    let entries = state.config.iter();
+    for (_, stored) in entries.filter(|((kind, _), _)| kind == "service-intentions") {
         let ConfigEntry::Intentions(entry) = ConfigEntry::parse(&serde_json::to_vec(stored)?)?
         else {
             continue;
         };
 
-        for intention in Intention::all([&*entry]) {
+        for intention in Intention::all([&*entry]).filter(|it| it.concerns(end, service)) {
             let mut row = json!(IntentionShown::new(
                 &intention,
                 Index(1),

@@ -30,6 +30,7 @@ use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
 use crate::retry::RetryBudget;
+use crate::route::CallView;
 use crate::snapshot::{Member, Snapshot};
 
 /// The default time for making the service of an endpoint, which may include a handshake and a
@@ -385,12 +386,16 @@ where
 
         loop {
             // `connect` makes the retries of step 1 itself. Without a pick, it fails the call.
-            let (mut service, mut attempt) =
-                attempts.connect(next_pick, &mut ready_service).await?;
+            let (mut service, attempt) = attempts.connect(next_pick, &mut ready_service).await?;
+            let (admitted, attempt) = C::with_head(request, |head| match head {
+                Some(head) => attempts.admit(attempt, Some(&CallView::of_head(head))),
+                None => Ok(attempt),
+            });
+            let mut attempt = attempt?;
 
             // Copy first, so that a retry does not inherit the headers of this attempt.
-            let copy = C::copy(&request);
-            let (sent, _) = C::with_head(request, |head| {
+            let copy = C::copy(&admitted);
+            let (sent, _) = C::with_head(admitted, |head| {
                 head.map(|head| attempt.add_headers(&head.method, &mut head.headers, deadline))
             });
             let calling = service.call(sent).instrument(attempt.span.0.clone());

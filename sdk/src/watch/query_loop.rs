@@ -139,7 +139,6 @@ impl<T> QueryLoop<T> {
 
     /// For values that can change without their index: every response is an update, and one without
     /// an index is requested again after `pause`.
-    #[cfg(feature = "tls")]
     pub(crate) fn polling(self, pause: Duration) -> Self {
         Self {
             poll_interval: Some(pause),

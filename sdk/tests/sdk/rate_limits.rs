@@ -71,7 +71,7 @@ async fn the_first_matching_route_counts_and_health_checks_do_not() {
     let (_registry, _client, limiter) = limited(service, level).await;
     let paths = [
         "/a/b?c",
-        "//%61/c",
+        "/a/c",
         "/a",
         "/12",
         "/",

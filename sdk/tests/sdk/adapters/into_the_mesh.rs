@@ -14,7 +14,6 @@ use callboard::{Cause, Client, ServiceClient};
 use http::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -96,7 +95,8 @@ async fn send(
 }
 
 /// The fronts that stay in plaintext, with the remedy that their errors name.
-const IN_PLAINTEXT: [(Front, &str); 3] = [
+const IN_PLAINTEXT: [(Front, &str); 4] = [
+    (Front::Tower, "Client::http"),
     (Front::Reqwest, "call with Client::service"),
     (
         Front::PlaintextBalancer,
@@ -122,10 +122,6 @@ async fn in_strict_mode_a_front_follows_or_names_the_remedy() {
         let error = get(front, &shop(&registry), "/").await.unwrap_err();
         assert_explained(&chain(&*error), remedy);
     }
-
-    // The service below a layer reads the port's response, whose text has the reason.
-    let status = get(Front::Tower, &shop(&registry), "/").await.unwrap();
-    assert_eq!(status, StatusCode::UPGRADE_REQUIRED);
 }
 
 #[tokio::test]
@@ -149,26 +145,24 @@ async fn a_caller_without_a_certificate_learns_why() {
         let status = health.check(HealthCheckRequest::default()).await;
         assert_explained(status.unwrap_err().message(), remedy);
 
-        let mut stream = client.connect("web").await.unwrap();
-        stream.write_all(b"PING\r\n").await.unwrap();
-        assert_explained(&stream.read_u8().await.unwrap_err().to_string(), remedy);
+        let error = client.connect("web").await.unwrap_err();
+        assert_explained(&chain(&error), remedy);
     }
 }
 
 #[tokio::test]
-async fn plaintext_goes_on_in_permissive_mode_and_for_exposed_paths() {
-    for (mode, exposed, status) in [("permissive", &[][..], 200), ("strict", &["/metrics"], 403)] {
+async fn plaintext_is_sent_only_in_permissive_mode() {
+    for (mode, is_sent) in [("permissive", true), ("strict", false)] {
         let registry = Registry::start();
-        let _web = web(&registry, mode, exposed).await;
+        let _web = web(&registry, mode, &["/metrics"]).await;
         let unnamed = registry.client().unwrap();
 
         let fronts = IN_PLAINTEXT.map(|(front, _)| front);
-        for front in fronts
-            .into_iter()
-            .chain([Front::Builder, Front::Hyper, Front::Tower])
-        {
-            assert_eq!(get(front, &unnamed, "/metrics").await.unwrap(), 200);
-            assert_eq!(get(front, &unnamed, "/").await.unwrap(), status);
+        for front in fronts.into_iter().chain([Front::Builder, Front::Hyper]) {
+            let status = get(front, &unnamed, "/metrics").await.ok();
+            // A watch alone does not read the mode.
+            let is_sent = is_sent && !matches!(front, Front::BalancerOfWatch);
+            assert_eq!(status, is_sent.then_some(StatusCode::OK), "{front:?}");
         }
     }
 }

@@ -2,25 +2,29 @@
 //! [`callboard_proto::enforce`]. Pure.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::fmt;
 
 use callboard_proto::config_entry::{Action, Permission, SourceIntention};
-use callboard_proto::enforce::{
-    Comparison, Condition, Decision, Part, decisions, normal_path, requires_jwt,
-};
+use callboard_proto::enforce::{Decision, decisions, normal_path, requires_jwt};
 use callboard_proto::intention::{ANY, Intention};
-use http::HeaderValue;
-use regex::bytes::{Regex, RegexBuilder};
+use callboard_proto::json::null_as_empty;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::warn;
 
-use crate::route::CallView;
+use super::call_view::CallView;
+use super::conditions::Evaluator;
+
+/// A caller that no intention names.
+pub(crate) const UNNAMED_CALLER: &str = "callboard-unnamed-caller";
 
 /// Why a request is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(
+    not(feature = "tls"),
+    allow(dead_code, unreachable_pub, reason = "only the mesh exports it")
+)]
 pub enum Refusal {
     /// An intention denies every request of the caller.
     Caller,
@@ -51,10 +55,18 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
+/// What decisions depend on: the content of a cache file.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    #[serde(deserialize_with = "null_as_empty")]
+    pub(crate) rows: Vec<IntentionRow>,
+    pub(crate) default: Action,
+}
+
 /// An intention in the registry's response, and in the cache.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct IntentionRow {
+pub(crate) struct IntentionRow {
     source_name: String,
     #[serde(rename = "SourceNS")]
     source_namespace: String,
@@ -69,14 +81,19 @@ pub(super) struct IntentionRow {
 
 impl IntentionRow {
     /// Consul also lists intentions for services of the same name in other clusters and namespaces.
-    fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         let is_default = |name: &str| matches!(name, "" | "default" | ANY);
         self.source_peer.is_empty()
             && is_default(&self.source_namespace)
             && is_default(&self.source_partition)
     }
 
-    pub(super) fn covers_every_caller(&self) -> bool {
+    pub(crate) fn destination(&self) -> &str {
+        &self.destination_name
+    }
+
+    #[cfg(feature = "tls")]
+    pub(crate) fn covers_every_caller(&self) -> bool {
         self.is_local() && self.source_name == ANY
     }
 
@@ -113,19 +130,18 @@ impl IntentionRow {
 
 /// The decisions for the callers of one service.
 #[derive(Debug)]
-pub(super) struct RbacPolicy {
+pub(crate) struct RbacPolicy {
     /// In the order of precedence, so `*` is the last.
     callers: Vec<(String, Decision)>,
     default: Action,
-    /// Every pattern in the conditions.
-    patterns: HashMap<String, Regex>,
+    evaluator: Evaluator,
 }
 
 impl RbacPolicy {
     /// Compiles the intentions of a service into one decision for each caller, by which requests
     /// are then authorized. `listed` has the intentions as the registry returns them. `default`
     /// applies where none of them decides.
-    pub(super) fn new(listed: &[IntentionRow], default: Action) -> Self {
+    pub(crate) fn new(listed: &[IntentionRow], default: Action) -> Self {
         // Intentions for callers of other peers, partitions or namespaces are ignored.
         let sources: Vec<_> = listed
             .iter()
@@ -151,7 +167,7 @@ impl RbacPolicy {
         let mut policy = Self {
             callers: Vec::new(),
             default,
-            patterns: HashMap::new(),
+            evaluator: Evaluator::default(),
         };
         for (caller, mut decision) in decisions {
             // Fail closed: a permission with an invalid regular expression may be one that denies,
@@ -172,44 +188,21 @@ impl RbacPolicy {
     fn compile_patterns(&mut self, decision: &Decision) -> Result<(), regex::Error> {
         if let Decision::ByRequest(permissions) = decision {
             for (_, condition) in permissions {
-                self.compile(condition)?;
+                self.evaluator.compile(condition)?;
             }
-        }
-        Ok(())
-    }
-
-    /// Adds the regular expressions of a condition to `self.patterns`.
-    fn compile(&mut self, condition: &Condition) -> Result<(), regex::Error> {
-        match condition {
-            Condition::All(conditions) | Condition::Any(conditions) => {
-                for inner in conditions {
-                    self.compile(inner)?;
-                }
-            }
-            Condition::Not(inner) => self.compile(inner)?,
-            Condition::Text {
-                comparison: Comparison::Regex,
-                text,
-                ..
-            } if !self.patterns.contains_key(text) => {
-                // A pattern must match the whole value, and the value need not be UTF-8.
-                let anchored = format!("^(?:{text})$");
-                let pattern = RegexBuilder::new(&anchored).unicode(false).build()?;
-                self.patterns.insert(text.clone(), pattern);
-            }
-            Condition::Text { .. } | Condition::Present(_) => {}
         }
         Ok(())
     }
 
     /// Authorizes a request, or a whole connection if `call` is none.
-    pub(super) fn check(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
         // `Intentions::check` may pass a request whose path is not normalized yet.
         self.decide(caller, call, |path| normal_path(path, false))
     }
 
     /// Returns whether a request is allowed whether or not its server decodes the path.
-    pub(super) fn allows_as_spelled(&self, caller: &str, call: &CallView<'_>) -> bool {
+    #[cfg(any(test, feature = "tls"))]
+    pub(crate) fn allows_as_spelled(&self, caller: &str, call: &CallView<'_>) -> bool {
         let undecoded = self.decide(caller, Some(call), |path| path.into());
         undecoded.is_ok() && self.check(caller, Some(call)).is_ok()
     }
@@ -236,57 +229,11 @@ impl RbacPolicy {
         // The first matching permission decides. Without one the default applies, and not an
         // intention of lower precedence.
         for (action, condition) in permissions {
-            if self.holds(condition, call, &path) {
+            if self.evaluator.holds(condition, call, &path) {
                 return enforce(*action, Refusal::Request);
             }
         }
         enforce(self.default, Refusal::Default)
-    }
-
-    /// Evaluates a condition for a request. `path` is the normalized path of the request.
-    fn holds(&self, condition: &Condition, call: &CallView<'_>, path: &str) -> bool {
-        match condition {
-            Condition::All(all) => all.iter().all(|inner| self.holds(inner, call, path)),
-            Condition::Any(any) => any.iter().any(|inner| self.holds(inner, call, path)),
-            Condition::Not(inner) => !self.holds(inner, call, path),
-            Condition::Present(name) => header(call, name).is_some(),
-            Condition::Text {
-                part,
-                comparison,
-                text,
-                ignore_case,
-            } => {
-                let value = match part {
-                    Part::Path => Some(path.as_bytes().into()),
-                    Part::Header(name) => header(call, name),
-                };
-                value.is_some_and(|value| self.compare(&value, comparison, text, *ignore_case))
-            }
-        }
-    }
-
-    /// Returns whether a path or the value of a header matches the text of a condition.
-    fn compare(
-        &self,
-        value: &[u8],
-        comparison: &Comparison,
-        text: &str,
-        ignore_case: bool,
-    ) -> bool {
-        let equals_text = |bytes: &[u8]| {
-            bytes == text.as_bytes() || (ignore_case && bytes.eq_ignore_ascii_case(text.as_bytes()))
-        };
-
-        // `windows` panics for a length of zero.
-        let mut windows = value.windows(text.len().max(1));
-        match comparison {
-            Comparison::Exact => equals_text(value),
-            Comparison::Prefix => windows.next().is_some_and(equals_text),
-            Comparison::Suffix => windows.next_back().is_some_and(equals_text),
-            Comparison::Contains => windows.any(equals_text),
-            // `new` has compiled every pattern of the decisions that it kept.
-            Comparison::Regex => self.patterns[text].is_match(value),
-        }
     }
 }
 
@@ -295,33 +242,6 @@ fn enforce(action: Action, refusal: Refusal) -> Result<(), Refusal> {
     match action {
         Action::Allow => Ok(()),
         Action::Deny => Err(refusal),
-    }
-}
-
-/// Returns the values of a header as one list (RFC 9110 section 5.3). The pseudo-headers of HTTP/2
-/// name the parts of the request line.
-fn header<'a>(call: &CallView<'a>, name: &str) -> Option<Cow<'a, [u8]>> {
-    let text = |text: &'a str| Cow::Borrowed(text.as_bytes());
-    match name {
-        ":method" => Some(text(call.method.as_str())),
-        ":path" => call
-            .uri
-            .path_and_query()
-            .map(|target| text(target.as_str())),
-        ":authority" => call
-            .uri
-            .authority()
-            .map(|host| text(host.as_str()))
-            .or_else(|| header(call, "host")),
-        _ => {
-            let values: Vec<&[u8]> = call
-                .headers
-                .get_all(name)
-                .iter()
-                .map(HeaderValue::as_bytes)
-                .collect();
-            (!values.is_empty()).then(|| values.join(&b',').into())
-        }
     }
 }
 

@@ -9,8 +9,9 @@ use super::{Action, RbacPolicy};
 use crate::route::{CallView, Spelling};
 
 const SEPARATORS: [&str; 9] = ["/", "/", "/", "//", "///", "\\", "/\\", "%2F", "/%5c"];
-const SEGMENTS: [&str; 12] = [
-    "admin", "admin", "%61dmin", "admin;a", "x", "x", "u@x:80", "[::1]", "", ".", "..", "%2e%2E",
+const SEGMENTS: [&str; 13] = [
+    "admin", "admin", "Admin", "%61dmin", "admin;a", "x", "x", "u@x:80", "[::1]", "", ".", "..",
+    "%2e%2E",
 ];
 
 /// Denies the requests that match `http`, and allows the others.
@@ -62,7 +63,8 @@ fn readings(path: &str) -> Vec<String> {
     }
 
     let lenient: Vec<String> = paths.iter().map(|path| lenient(path)).collect();
-    [paths, lenient].concat()
+    let routed: Vec<String> = lenient.iter().map(|path| routed(path)).collect();
+    [paths, lenient, routed].concat()
 }
 
 fn decoded(path: &str) -> String {
@@ -74,6 +76,12 @@ fn decoded(path: &str) -> String {
 /// Reads a path as a server that decodes it, drops parameters and merges slashes.
 fn lenient(path: &str) -> String {
     normal_path(&decoded(path).replace(";a", ""), true).into_owned()
+}
+
+/// Reads a path as a router that ignores its case, and a slash at its end.
+fn routed(path: &str) -> String {
+    let trimmed = path.strip_suffix('/').filter(|rest| !rest.is_empty());
+    trimmed.unwrap_or(path).to_ascii_lowercase()
 }
 
 #[test]
