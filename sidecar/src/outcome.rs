@@ -90,6 +90,7 @@ impl From<Rejection> for Failure {
     fn from(rejection: Rejection) -> Failure {
         match rejection {
             Rejection::Denied | Rejection::Plaintext => Failure::Denied,
+            Rejection::RateLimited => Failure::RateLimited,
             _ => Failure::Connect,
         }
     }

@@ -10,10 +10,11 @@ use std::sync::{Arc, OnceLock};
 use http::HeaderValue;
 use tokio_util::task::TaskTracker;
 
+use crate::clients::browsers::BrowserGuard;
 use crate::clients::capacity::Capacity;
 use crate::clients::connection::{ConnectionState, ConnectionTracker};
 use crate::clients::outside::OutsideConnection;
-use crate::config::Timeouts;
+use crate::config::Config;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::WorkerCounters;
 use crate::upstreams::tunnels::{ClosedPorts, Tunnels};
@@ -60,6 +61,8 @@ pub(crate) struct Worker {
     pub(crate) log: Arc<AccessLog>,
     /// Whether traces are started, and which percentage of them is sampled.
     pub(crate) trace_sample: Option<u8>,
+    /// Keeps web pages away from its local ports.
+    pub(crate) browsers: BrowserGuard,
 }
 
 /// The client connection of a request.
@@ -73,6 +76,8 @@ pub(crate) struct Client {
     pub(crate) caller: Option<callboard::mesh::Caller>,
     /// At the edge: the connection from outside.
     pub(crate) outside: Option<Arc<OutsideConnection>>,
+    /// The port at which it has arrived, if web pages are kept away from that.
+    pub(crate) guarded_port: Option<u16>,
     /// The worker that serves it.
     pub(crate) worker: Arc<Worker>,
     /// The state of the connection.
@@ -81,12 +86,8 @@ pub(crate) struct Client {
 
 impl Worker {
     /// Builds the state of a worker, without starting its thread.
-    pub(crate) fn new(
-        timeouts: &Timeouts,
-        capacity: Arc<Capacity>,
-        log: Arc<AccessLog>,
-        trace_sample: Option<u8>,
-    ) -> Worker {
+    pub(crate) fn new(config: &Config, capacity: Arc<Capacity>, log: Arc<AccessLog>) -> Worker {
+        let timeouts = &config.timeouts;
         Worker {
             counters: Arc::default(),
             connections: ConnectionTracker::new(timeouts.request_header, timeouts.idle),
@@ -99,7 +100,8 @@ impl Worker {
             closed: ClosedPorts::default(),
             replaced: AtomicBool::new(false),
             log,
-            trace_sample,
+            trace_sample: config.trace_sample,
+            browsers: BrowserGuard::new(config),
         }
     }
 }

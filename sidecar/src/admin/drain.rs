@@ -49,13 +49,7 @@ impl DrainHooks {
     }
 
     /// `POST /drain`.
-    pub(super) async fn begin(&self, is_local: bool) -> Response<Body> {
-        if !is_local {
-            return text(
-                StatusCode::FORBIDDEN,
-                "only a caller on a loopback address may begin a drain\n",
-            );
-        }
+    pub(super) async fn begin(&self) -> Response<Body> {
         tracing::info!("draining on request; upstreams stay open until SIGTERM");
         self.requested.cancel();
         self.wait().await

@@ -8,13 +8,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::Semaphore;
 
-use super::response::Body;
+use super::response::{Body, text};
+use crate::clients::browsers::{BrowserGuard, explain};
 use crate::clients::proxy_protocol;
 use crate::clients::request_body::RequestBody;
 use crate::ports::socket::{Listener, Socket};
@@ -25,17 +26,20 @@ const CONNECTIONS_MAX: usize = 64;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, so that the loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// What other hosts may ask for: metrics, and the probes and hooks of a kubelet.
+const PUBLIC_PATHS: [&str; 4] = ["/metrics", "/ready", "/live", "/drained"];
 
-/// Serves until it is dropped. `respond` gets each request, and whether its client has a loopback
-/// address.
+/// Serves until it is dropped. `respond` gets each request that its client may send.
 pub(super) async fn serve<F>(
     listener: &Listener,
-    respond: impl Fn(Request<RequestBody>, bool) -> F + Clone + Send + 'static,
+    browsers: BrowserGuard,
+    respond: impl Fn(Request<RequestBody>) -> F + Clone + Send + 'static,
 ) -> Infallible
 where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let browsers = Arc::new(browsers);
     loop {
         // Taken before the accept, so that further connections wait in the listen queue.
         let permit = Arc::clone(&permits)
@@ -55,9 +59,10 @@ where
         };
 
         let respond = respond.clone();
+        let browsers = Arc::clone(&browsers);
         tokio::spawn(async move {
             // A client that disconnects or stays silent is not an error.
-            let _ = serve_connection(socket, is_local, respond).await;
+            let _ = serve_connection(socket, is_local, &browsers, respond).await;
             drop(permit);
         });
     }
@@ -66,7 +71,8 @@ where
 async fn serve_connection<F>(
     mut socket: Socket,
     is_local: bool,
-    respond: impl Fn(Request<RequestBody>, bool) -> F,
+    browsers: &BrowserGuard,
+    respond: impl Fn(Request<RequestBody>) -> F,
 ) -> io::Result<()>
 where
     F: Future<Output = Response<Body>>,
@@ -78,12 +84,31 @@ where
 
     let service = service_fn(move |request| {
         // No path reads a body. This wrapper discards it, so that the response is not lost.
-        let response = respond(RequestBody::of(request, None), is_local);
-        async move { Ok::<_, Infallible>(response.await) }
+        let request = RequestBody::of(request, None);
+        let admitted = admit(&request, is_local, browsers).map(|()| respond(request));
+        async move {
+            Ok::<_, Infallible>(match admitted {
+                Ok(response) => response.await,
+                Err(reason) => text(StatusCode::FORBIDDEN, reason + "\n"),
+            })
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(socket), service);
     connection.await.map_err(io::Error::other)
+}
+
+/// Returns why a request is refused, if it is. The port has no authentication.
+fn admit<B>(request: &Request<B>, is_local: bool, browsers: &BrowserGuard) -> Result<(), String> {
+    if !is_local && !PUBLIC_PATHS.contains(&request.uri().path()) {
+        return Err(format!(
+            "this path is only for callers on a loopback address; others may use {}",
+            PUBLIC_PATHS.join(", ")
+        ));
+    }
+    browsers
+        .check_admin(request)
+        .map_err(|refusal| explain(&refusal))
 }

@@ -31,11 +31,7 @@ struct Reader {
 }
 
 /// Responds with a stream of lines. The query may have `errors` and `json`.
-pub(super) fn respond(log: &Arc<AccessLog>, query: &str, is_local: bool) -> Response<Body> {
-    if !is_local {
-        let reason = "requests can be followed only from a loopback address\n";
-        return text(StatusCode::FORBIDDEN, reason);
-    }
+pub(super) fn respond(log: &Arc<AccessLog>, query: &str) -> Response<Body> {
     let params = match Params::parse(query) {
         Ok(params) => params,
         Err(error) => return text(StatusCode::BAD_REQUEST, format!("{error}\n")),
@@ -102,17 +98,10 @@ mod tests {
         Arc::new(AccessLog::start(&config, "web").unwrap())
     }
 
-    #[test]
-    fn a_client_on_another_host_is_refused() {
-        let log = log();
-        assert_eq!(respond(&log, "", false).status(), StatusCode::FORBIDDEN);
-        assert!(!log.is_on());
-    }
-
     #[tokio::test]
     async fn a_slow_reader_is_told_what_it_missed_and_costs_nothing_once_it_has_left() {
         let log = log();
-        let mut body = respond(&log, "json", true).into_body();
+        let mut body = respond(&log, "json").into_body();
         assert!(log.is_on());
 
         let ending = Ending {

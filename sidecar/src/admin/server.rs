@@ -17,6 +17,7 @@ use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text, with_type};
 use super::{live, port, requests, state};
+use crate::clients::browsers::BrowserGuard;
 use crate::clients::capacity::Capacity;
 use crate::clients::limits::Limit;
 use crate::clients::request_body::RequestBody;
@@ -58,17 +59,16 @@ pub(crate) struct Admin {
 
 impl Admin {
     /// Serves until it is dropped.
-    pub(crate) async fn serve(self: Arc<Admin>, listener: Listener) {
-        let respond = move |request: Request<RequestBody>, is_local| {
+    pub(crate) async fn serve(self: Arc<Admin>, listener: Listener, browsers: BrowserGuard) {
+        let respond = move |request: Request<RequestBody>| {
             let admin = Arc::clone(&self);
-            async move { admin.respond(&request, is_local).await }
+            async move { admin.respond(&request).await }
         };
-        match port::serve(&listener, respond).await {}
+        match port::serve(&listener, browsers, respond).await {}
     }
 
-    /// Serves one request to the admin port. `is_local` says whether the client has a loopback
-    /// address; only such a client may start a drain or follow the requests.
-    async fn respond<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
+    /// Serves one request to the admin port.
+    async fn respond<B>(&self, request: &Request<B>) -> Response<Body> {
         let method = request.method();
         let path = request.uri().path();
         let query = request.uri().query().unwrap_or_default();
@@ -78,7 +78,7 @@ impl Admin {
         // POST.
         if let Some(hooks) = &self.hooks {
             match (method, path) {
-                (&Method::POST, "/drain") => return hooks.begin(is_local).await,
+                (&Method::POST, "/drain") => return hooks.begin().await,
                 (&Method::GET, "/drained") => return hooks.wait().await,
                 _ => {}
             }
@@ -99,7 +99,7 @@ impl Admin {
             "/metrics" => self.metrics(),
             "/events" | "/requests" if method == Method::HEAD => method_not_allowed(),
             "/events" => self.events.respond(query).await,
-            "/requests" => requests::respond(&self.log, query, is_local),
+            "/requests" => requests::respond(&self.log, query),
             _ => text(
                 StatusCode::NOT_FOUND,
                 "not found; available: /, /ready, /live, /metrics, /upstreams, /config, \

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::response::text;
 use super::{live, port};
+use crate::clients::browsers::BrowserGuard;
 use crate::ports::socket::Listener;
 use crate::registration::Liveness;
 
@@ -41,7 +42,7 @@ impl Waiting {
     /// is dropped.
     pub(crate) async fn serve(&self, listener: &Listener, liveness: Liveness) -> Infallible {
         let reason = self.reason.subscribe();
-        port::serve(listener, move |request, _is_local| {
+        port::serve(listener, BrowserGuard::default(), move |request| {
             let uri = request.uri().clone();
             let reason = format!("{}\n", *reason.borrow());
             let liveness = liveness.clone();

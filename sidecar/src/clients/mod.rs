@@ -4,8 +4,10 @@
 //! what hyper cannot do. `connection` has its state and its time limits. `request_body` streams
 //! what the client uploads, and `expectation` delays that for `Expect: 100-continue`. At the edge,
 //! `outside` describes the connection, and `usage` counts what its client has in use. At a limit,
-//! `capacity` closes idle connections, and `limits` counts and logs it.
+//! `capacity` closes idle connections, and `limits` counts and logs it. `browsers` keeps the pages of
+//! other sites out.
 
+pub(crate) mod browsers;
 pub(crate) mod capacity;
 pub(crate) mod client_io;
 pub(crate) mod connection;

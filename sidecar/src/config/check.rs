@@ -277,8 +277,8 @@ fn check_addresses(config: &Config) -> Result<(), Error> {
     if let Some(outbound) = &config.outbound {
         ports.push(("outbound".to_owned(), outbound.listen.clone()));
     }
-    if let Some(inbound) = &config.inbound {
-        ports.push(("inbound".to_owned(), inbound.listen.into()));
+    if let Some(address) = config.inbound.as_ref().and_then(|it| it.listen.given()) {
+        ports.push(("inbound".to_owned(), address.into()));
     }
     if let Some(edge) = &config.edge {
         let named = [

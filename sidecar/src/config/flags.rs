@@ -83,12 +83,12 @@ mod tests {
     fn a_chosen_port_brings_an_inbound_port_and_a_check() {
         let config = load(&["--service", "web", "--port", "auto"]).unwrap();
         assert!(config.chooses_port() && config.service.unwrap().check_tcp);
-        assert_eq!(config.inbound.unwrap().listen.to_string(), "0.0.0.0:0");
+        assert!(!config.inbound.unwrap().publishes_raw_tcp());
 
-        let arguments = "--service web --port auto --check-http /up --address 2001:db8::1";
+        let arguments = "--service web --port auto --check-http /up --inbound auto";
         let config = load(&arguments.split(' ').collect::<Vec<_>>()).unwrap();
         assert!(!config.service.unwrap().check_tcp);
-        assert_eq!(config.inbound.unwrap().listen.to_string(), "[::]:0");
+        assert!(config.inbound.unwrap().publishes_raw_tcp());
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
 
         for setting in ["--mesh", "--protocol=tcp", "--expose=/m", "--inbound=auto"] {
             let config = load(&[&fixed[..], &[setting]].concat()).unwrap();
-            assert_eq!(config.inbound.unwrap().listen.to_string(), "0.0.0.0:0");
+            assert_eq!(config.inbound.unwrap().listen.given(), None);
         }
     }
 

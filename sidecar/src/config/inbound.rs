@@ -1,13 +1,12 @@
 //! The settings of the inbound port, as a file or the flags give them.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 
 use super::address::ListenAddress;
 use super::service::{Role, missing_port};
-use super::settings::{InboundConfig, ServiceConfig};
+use super::settings::{InboundConfig, InboundListen};
 use super::table::table;
 use super::trusted_edge::TrustedEdge;
 use super::upstream::Protocol;
@@ -19,15 +18,16 @@ table! {
     /// lets requests in flight finish in a drain.
     #[derive(clap::Args)]
     pub(crate) struct InboundLayer {
-        /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on all
-        /// addresses. Default: `auto` with `service.port = "auto"`, `protocol`, `requests_max`,
-        /// `mesh` or `expose`; otherwise no such port.
+        /// Address for callers, such as `0.0.0.0:21000`, or `auto` for a free port on the
+        /// registered address. Default: `auto` with `service.port = "auto"`, `protocol`,
+        /// `requests_max`, `mesh` or `expose`, but without `mesh` no raw TCP for other hosts;
+        /// otherwise no such port.
         #[arg(
             id = "inbound", long = "inbound", value_name = "ADDRESS:PORT",
             env = "CALLBOARD_SIDECAR_INBOUND", help_heading = "Inbound port",
             help = "Accept the application's callers at this address, which is registered \
-                instead of its port; auto is a free port on all addresses [default: auto \
-                with --port auto or a flag below]"
+                instead of its port; auto is a free port on the registered address [default: \
+                auto with --port auto or a flag below]"
         )]
         pub(super) listen: Option<InboundAddress>,
 
@@ -111,7 +111,7 @@ table! {
     }
 }
 
-/// Where the inbound port listens. Unlike the other ports, a free one is not on loopback.
+/// Where the inbound port listens, as it is written.
 #[derive(Debug, Clone)]
 pub(crate) enum InboundAddress {
     Auto,
@@ -161,15 +161,19 @@ impl InboundLayer {
         };
 
         let listen = match self.listen {
-            None | Some(InboundAddress::Auto) => any_port(service),
-            Some(InboundAddress::Given(ListenAddress::Tcp(address))) => address,
+            None => InboundListen::Implied,
+            Some(InboundAddress::Auto) => InboundListen::Auto,
+            Some(InboundAddress::Given(ListenAddress::Tcp(address))) => {
+                InboundListen::Given(address)
+            }
             Some(InboundAddress::Given(other)) => {
                 return Err(Error::usage(format!(
                     "inbound.listen must be an address with a port, not {other}"
                 )));
             }
         };
-        if listen.port() == 0 && service.published_port.is_some() {
+        let has_fixed_port = listen.given().is_some_and(|address| address.port() != 0);
+        if !has_fixed_port && service.published_port.is_some() {
             return Err(Error::Usage {
                 message: "published_port needs a fixed inbound port".to_owned(),
                 hint: Some("add --inbound 0.0.0.0:21000, and publish that port".to_owned()),
@@ -205,16 +209,6 @@ impl InboundLayer {
             send_proxy_protocol: self.send_proxy_protocol,
         }))
     }
-}
-
-/// A free port on all addresses, of the IP version that the service is registered with.
-fn any_port(service: &ServiceConfig) -> SocketAddr {
-    let address = service.address.as_ref().or(service.node_address.as_ref());
-    let all = match address.and_then(|address| address.parse().ok()) {
-        Some(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-        Some(IpAddr::V4(_)) | None => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-    };
-    SocketAddr::new(all, 0)
 }
 
 fn check_exposed_paths(paths: &[String], protocol: Protocol) -> Result<(), Error> {

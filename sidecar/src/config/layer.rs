@@ -212,6 +212,16 @@ table! {
         )]
         pub(crate) admin: Option<Listen>,
 
+        /// Further host names by which a browser may use the local ports, and whose pages may send
+        /// requests to them: `NAME`, `*.DOMAIN` or `*`. Default: none.
+        #[serde(default)]
+        #[arg(
+            long = "allowed-host", value_name = "NAME", env = "CALLBOARD_SIDECAR_ALLOWED_HOSTS",
+            value_delimiter = ',',
+            help = "Site that may use the local ports from a browser, repeatable"
+        )]
+        pub(crate) allowed_hosts: Vec<String>,
+
         /// Worker threads. Default: 1.
         #[arg(
             long, value_name = "COUNT", env = "CALLBOARD_SIDECAR_THREADS",
@@ -367,6 +377,8 @@ impl Layer {
                     )));
                 }
             },
+            allowed_hosts: self.allowed_hosts,
+            is_beside_browser: false,
             pod: None,
             drain_hooks: self.drain_hooks,
             threads: self.threads.unwrap_or(defaults.threads),

@@ -57,6 +57,7 @@ impl Config {
             ("access_log", self.access_log != new.access_log),
             ("trace_sample", self.trace_sample != new.trace_sample),
             ("admin", self.admin != new.admin),
+            ("allowed_hosts", self.allowed_hosts != new.allowed_hosts),
             ("drain_hooks", self.drain_hooks != new.drain_hooks),
             ("threads", self.threads != new.threads),
             (

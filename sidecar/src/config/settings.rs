@@ -53,6 +53,12 @@ pub struct Config {
     pub trace_sample: Option<u8>,
     /// Where `/ready`, `/live` and `/metrics` are served.
     pub(crate) admin: SocketAddr,
+    /// Further host names by which browsers may use the local ports, and whose pages may.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) allowed_hosts: Vec<String>,
+    /// Whether the ports serve one command of a user, so that no proxy stands before them.
+    #[serde(skip)]
+    pub is_beside_browser: bool,
     /// What a Kubernetes pod adds, if the defaults are those of one.
     #[serde(serialize_with = "shown::is_present")]
     pub(crate) pod: Option<PodConfig>,
@@ -81,6 +87,8 @@ impl Default for Config {
             access_log: LogConfig::default(),
             trace_sample: None,
             admin: SocketAddr::from(([127, 0, 0, 1], 0)),
+            allowed_hosts: Vec::new(),
+            is_beside_browser: false,
             pod: None,
             drain_hooks: false,
             threads: 1,
@@ -281,7 +289,7 @@ impl Serialize for CallerConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct InboundConfig {
     /// Where it listens for callers.
-    pub(crate) listen: SocketAddr,
+    pub(crate) listen: InboundListen,
     /// The protocol of the application.
     pub(crate) protocol: Protocol,
     /// Concurrent requests; further ones are refused.
@@ -304,6 +312,43 @@ pub(crate) struct InboundConfig {
     /// With raw TCP: the header with the client's address that begins each connection to the
     /// application.
     pub(crate) send_proxy_protocol: Option<ProxyProtocol>,
+}
+
+impl InboundConfig {
+    /// Returns whether raw connections of other hosts may reach the application. They look local
+    /// to it, and many databases trust local clients.
+    pub(crate) fn publishes_raw_tcp(&self) -> bool {
+        self.mesh || self.listen != InboundListen::Implied
+    }
+}
+
+/// Where the inbound port listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InboundListen {
+    /// As `Auto`, because another setting needs the port.
+    Implied,
+    /// On a free port of the registered address.
+    Auto,
+    Given(SocketAddr),
+}
+
+impl InboundListen {
+    pub(crate) fn given(self) -> Option<SocketAddr> {
+        match self {
+            InboundListen::Given(address) => Some(address),
+            InboundListen::Implied | InboundListen::Auto => None,
+        }
+    }
+}
+
+impl Serialize for InboundListen {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self {
+            InboundListen::Implied => out.serialize_none(),
+            InboundListen::Auto => out.serialize_str("auto"),
+            InboundListen::Given(address) => address.serialize(out),
+        }
+    }
 }
 
 /// The shared outbound port.

@@ -126,6 +126,7 @@ mod tests {
     fn every_declared_setting_is_shown() {
         let with_all_tables = "auth_method = 'jwt'
             outbound = 1
+            allowed_hosts = ['a']
             upstreams = ['a,tls']
             service = { name = 'web', port = 'auto' }
             edge = { routes = ['a=b'], acme = 'a@b' }";

@@ -184,7 +184,7 @@ impl Source<'_> {
 
         // The remaining keys are metadata.
         keys.remove("ignore");
-        let secrets = keys.extract_if(.., |_, label| label.is_withheld(*meta_from));
+        let secrets = keys.extract_if(.., |key, label| label.is_withheld(key, *meta_from));
         let withheld = secrets.map(|(_, label)| label.name.to_owned()).collect();
         let mut meta: BTreeMap<_, _> = keys
             .into_iter()

@@ -4,12 +4,15 @@
 use std::collections::BTreeMap;
 
 use super::container::Container;
-use super::secrets::seems_secret;
+
+/// The metadata that Callboard itself reads. Any other variable may hold a secret, and no judge of
+/// names and values finds them all.
+const KEYS_FROM_VARIABLES: [&str; 3] = ["protocol", "version", "zone"];
 
 /// What may become metadata, which every caller can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum MetaSource {
-    /// Labels, and variables that do not look like secrets
+    /// Labels, and the variables for version, zone and protocol
     All,
     /// Labels only
     Labels,
@@ -36,9 +39,9 @@ impl Label<'_> {
         !["false", "no", "0"].contains(&&*self.value.to_ascii_lowercase())
     }
 
-    /// Whether it is kept out of the metadata.
-    pub(super) fn is_withheld(&self, source: MetaSource) -> bool {
-        self.is_variable && (source == MetaSource::Labels || seems_secret(self.name, self.value))
+    /// Whether it is kept out of the metadata, where it would have this key.
+    pub(super) fn is_withheld(&self, key: &str, source: MetaSource) -> bool {
+        self.is_variable && (source == MetaSource::Labels || !KEYS_FROM_VARIABLES.contains(&key))
     }
 
     /// Splits the value at commas. `\,` stands for a comma.

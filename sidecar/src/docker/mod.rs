@@ -1,7 +1,7 @@
 //! `callboard-sidecar docker`: registers the containers of one host by their labels.
 //!
 //! `engine` reads from Docker, and `follow` keeps the list of each running `container` current.
-//! `labels`, `secrets`, `address` and `check` turn one into an `instance` for each labelled port;
+//! `labels`, `address` and `check` turn one into an `instance` for each labelled port;
 //! they are pure. `run` starts a task for each `registration`, and `leftovers` removes the rows that
 //! have none. `refusals` tells the registry which containers it lacks.
 
@@ -17,7 +17,6 @@ mod leftovers;
 mod refusals;
 mod registration;
 mod run;
-mod secrets;
 #[cfg(test)]
 mod tests;
 

@@ -123,8 +123,8 @@ fn a_wrong_port_is_named_and_the_other_goes_on() {
 }
 
 #[test]
-fn other_keys_are_metadata_unless_they_seem_secret() {
-    let labels = r"NAME=a TAGS=b\,c,,d $REGION=eu $DB_PASSWORD=x $DB=db://u:x@h ROUTING_KEY=k";
+fn other_labels_are_metadata_but_only_three_variables() {
+    let labels = r"NAME=a TAGS=b\,c,,d $VERSION=2 $DB_PW=x $DB=db://u:x@h ROUTING_KEY=k";
     let instance = only(published("web", labels));
 
     assert_eq!(instance.id, "h1:callboard-trial-web-1:80");
@@ -133,9 +133,9 @@ fn other_keys_are_metadata_unless_they_seem_secret() {
         instance
             .meta
             .keys()
-            .eq(["callboard-started", "region", "routing_key"])
+            .eq(["callboard-started", "routing_key", "version"])
     );
-    assert_eq!(instance.withheld, ["SERVICE_DB", "SERVICE_DB_PASSWORD"]);
+    assert_eq!(instance.withheld, ["SERVICE_DB", "SERVICE_DB_PW"]);
 }
 
 #[test]
@@ -145,12 +145,12 @@ fn metadata_can_come_from_labels_only() {
     let instance = only(wanted_with(
         "web",
         &settings,
-        "$NAME=a $TAGS=b $REGION=eu ZONE=z",
+        "$NAME=a $TAGS=b $VERSION=2 ZONE=z",
     ));
 
     assert_eq!((&*instance.service, &*instance.tags[0]), ("a", "b"));
     assert!(instance.meta.keys().eq(["callboard-started", "zone"]));
-    assert_eq!(instance.withheld, ["SERVICE_REGION"]);
+    assert_eq!(instance.withheld, ["SERVICE_VERSION"]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use callboard::internal::{PickGuardExt as _, Rejection};
 use parking_lot::Mutex;
 
 use super::websocket::Frames;
+use crate::clients::browsers::{self, BrowserGuard};
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
 use crate::outcome::Failure;
 use crate::telemetry::metrics::Counters;
@@ -55,6 +56,8 @@ pub(crate) struct Flow<'a> {
     rejection: OnceLock<Rejection>,
     /// For a WebSocket, the frames of each side.
     frames: Option<Box<Mutex<[Frames; 2]>>>,
+    /// The guard for the client's first bytes, and the port at which they arrive.
+    browsers: Option<(&'a BrowserGuard, u16)>,
 }
 
 impl<'a> Flow<'a> {
@@ -69,7 +72,13 @@ impl<'a> Flow<'a> {
             broken: OnceLock::new(),
             rejection: OnceLock::new(),
             frames: None,
+            browsers: None,
         }
+    }
+
+    /// Makes the connection fail if a page of another site has opened it.
+    pub(super) fn guard_against_pages(&mut self, guard: &'a BrowserGuard, port: u16) {
+        self.browsers = Some((guard, port));
     }
 
     /// Counts the connection as one that the inbound port serves, and not as a call of this process.
@@ -103,12 +112,20 @@ impl<'a> Flow<'a> {
     ///
     /// # Errors
     /// If they are the refusal of a port that requires mutual TLS, which the client would take for
-    /// data of its own protocol.
+    /// data of its own protocol, or the request of a web page.
     #[inline]
     pub(super) fn read(&self, from: Side, bytes: &[u8]) -> io::Result<usize> {
         let is_first_response = from == Side::Instance && self.bytes(from) == 0;
         if is_first_response && bytes.starts_with(Rejection::PLAINTEXT_ALERT) {
             return Err(self.record_error(from, io::Error::other(Rejection::Plaintext)));
+        }
+
+        if from == Side::Client
+            && self.bytes(from) == 0
+            && let Some((guard, port)) = self.browsers
+            && let Err(refusal) = guard.check_bytes(bytes, port)
+        {
+            return Err(self.record_error(from, io::Error::other(browsers::explain(&refusal))));
         }
 
         // A message of a WebSocket needs no response, so only an incomplete one is in flight.

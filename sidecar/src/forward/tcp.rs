@@ -51,6 +51,8 @@ pub(crate) struct TcpClient {
     pub(crate) address: IpAddr,
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
+    /// The port at which it has arrived, if web pages are kept away from that.
+    pub(crate) guarded_port: Option<u16>,
 }
 
 /// Why a client was not connected to any instance.
@@ -68,6 +70,9 @@ pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, 
     let state = worker.connections.add(ConnectionKind::Tunnel);
     // `flow` counts the bytes of each side, and notes which side breaks the connection.
     let mut flow = Flow::new(&state, counters);
+    if let Some(port) = client.guarded_port {
+        flow.guard_against_pages(&worker.browsers, port);
+    }
     let served = upstream.shared.served();
     if let Some(connection) = served.and_then(|log| log.connection(client.caller.as_deref())) {
         flow.count_as_served(connection);

@@ -41,6 +41,44 @@ pub(crate) struct OpenListener {
     pub(crate) expects_proxy_header: bool,
 }
 
+/// The way of a port's sockets to the workers, of which each has a target.
+pub(crate) struct Dispatch {
+    workers: Vec<(mpsc::UnboundedSender<OpenListener>, Arc<ListenerTarget>)>,
+    expects_proxy_header: bool,
+}
+
+impl Dispatch {
+    pub(crate) fn new(
+        targets: impl Iterator<Item = ListenerTarget>,
+        expects_proxy_header: bool,
+        workers: &[mpsc::UnboundedSender<OpenListener>],
+    ) -> Dispatch {
+        Dispatch {
+            workers: workers.iter().cloned().zip(targets.map(Arc::new)).collect(),
+            expects_proxy_header,
+        }
+    }
+
+    /// Returns the number of workers.
+    pub(crate) fn workers(&self) -> usize {
+        self.workers.len()
+    }
+
+    /// Has the workers accept on the sockets until `closed` is cancelled. There may be more sockets
+    /// than workers.
+    pub(crate) fn send(&self, bound: Vec<BoundSocket>, closed: &CancellationToken) {
+        for (bound, (worker, target)) in bound.into_iter().zip(self.workers.iter().cycle()) {
+            // A worker that has ended is noticed by the server.
+            let _ = worker.send(OpenListener {
+                bound,
+                target: Arc::clone(target),
+                closed: closed.clone(),
+                expects_proxy_header: self.expects_proxy_header,
+            });
+        }
+    }
+}
+
 /// An open listener.
 struct Port {
     listener: Listener,

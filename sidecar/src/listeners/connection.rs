@@ -73,6 +73,14 @@ pub(super) async fn serve(
         None
     };
 
+    let local_address = socket.local_address()?;
+    let guarded_port = local_address
+        .filter(|_| target.is_local_port())
+        .map(|local| local.port());
+    // A client that uses the address of this host has it as its source too.
+    let is_other_host = local_address
+        .is_some_and(|local| local.ip() != address && !address.to_canonical().is_loopback());
+
     // `open` performs the TLS handshake.
     let Opened {
         stream,
@@ -84,12 +92,15 @@ pub(super) async fn serve(
     let address = proxy_addresses.map_or(address, |addresses| addresses.source.ip());
 
     let caller = stream.caller().cloned();
+    let guarded_port = guarded_port.filter(|_| caller.is_none());
     if let Some(upstream) = tcp_upstream {
+        target.admit_raw(is_other_host)?;
         let client = TcpClient {
             link: Link::accepted(stream, Bytes::new()),
             proxy_addresses,
             address,
             caller: caller.map(|caller| caller.service().into()),
+            guarded_port,
         };
         Box::pin(tcp::serve(client, upstream, &worker)).await;
         return Ok(());
@@ -112,6 +123,7 @@ pub(super) async fn serve(
         && let Some(upstream) = target.tcp_fallback()
     {
         drop(state);
+        target.admit_raw(is_other_host)?;
         let (stream, first_bytes) = io.into_stream(Bytes::new());
         let client = TcpClient {
             link: Link::accepted(stream, first_bytes),
@@ -119,6 +131,8 @@ pub(super) async fn serve(
             address,
             // A port with mutual TLS has no fallback, so this client has no certificate.
             caller: None,
+            // Its first bytes are not HTTP.
+            guarded_port: None,
         };
         Box::pin(tcp::serve(client, upstream, &worker)).await;
         return Ok(());
@@ -127,11 +141,7 @@ pub(super) async fn serve(
     if protocol == ClientProtocol::Other
         && let Some(caller) = &caller
     {
-        tracing::warn!(
-            caller = caller.service(),
-            hint = "for another protocol, set --protocol tcp, or Protocol in service-defaults",
-            "a caller in the mesh does not speak HTTP"
-        );
+        log_other_protocol(caller.service());
     }
 
     // Track an HTTP/2 connection anew, without the timeout for request heads: it also exchanges
@@ -150,6 +160,7 @@ pub(super) async fn serve(
         address_text: OnceLock::new(),
         caller,
         outside,
+        guarded_port,
         worker,
         state: Arc::clone(&state),
     });
@@ -169,6 +180,14 @@ pub(super) async fn serve(
         record_error(error, &client, &target);
     }
     result.map_err(io::Error::other)
+}
+
+fn log_other_protocol(caller: &str) {
+    tracing::warn!(
+        caller,
+        hint = "for another protocol, set --protocol tcp, or Protocol in service-defaults",
+        "a caller in the mesh does not speak HTTP"
+    );
 }
 
 /// Serves HTTP/1 until the connection ends. While it is quiet, it rests: hyper's part of it, with

@@ -46,10 +46,9 @@ impl WorkerPool {
 
         for index in 0..config.threads {
             let worker = Arc::new(Worker::new(
-                &config.timeouts,
+                config,
                 Arc::clone(&pool.capacity),
                 Arc::clone(log),
-                config.trace_sample,
             ));
             let (sender, receiver) = mpsc::unbounded_channel();
             pool.workers.push(Arc::clone(&worker));

@@ -1,7 +1,7 @@
 //! Binds the addresses of the ports, once for each worker.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
@@ -15,6 +15,8 @@ use crate::system::{APPLICATION_PORTS, REUSE_PORT_BALANCES};
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
+/// How often a free port is chosen again.
+const ATTEMPTS: usize = 32;
 
 /// Makes a further handle to each socket of a port. The workers take the sockets themselves, and
 /// these are kept for a process that replaces this one.
@@ -44,7 +46,7 @@ pub(crate) fn bind(
         _ if !taken.is_empty() => share(taken, count),
         ListenAddress::Tcp(address) if REUSE_PORT_BALANCES => bind_reachable(*address, count),
         ListenAddress::Tcp(address) => {
-            bind_tcp(*address, 1).and_then(|(_, single)| share(single, count))
+            bind_tcp(*address, 1, false).and_then(|(_, single)| share(single, count))
         }
         ListenAddress::Unix(path) => bind_unix(path, count),
     };
@@ -53,6 +55,62 @@ pub(crate) fn bind(
         address: address.to_string(),
         source,
     })
+}
+
+/// Binds a port on loopback whose number is free on all addresses, so that [`bind_beside`] can add
+/// one later. The sockets of a replaced process keep the port.
+pub(crate) fn bind_for_any_address(
+    what: &str,
+    count: usize,
+    inherited: &mut Inherited,
+) -> Result<(ListenAddress, Vec<BoundSocket>), Error> {
+    let taken = inherited.take_named(what);
+    let bound = if taken.is_empty() {
+        free_port().and_then(|port| {
+            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+            Ok((address.into(), bind_beside(address, count)?))
+        })
+    } else {
+        share(taken, count)
+    };
+    bound.map_err(|source| Error::Listen {
+        what: what.to_owned(),
+        address: "auto".to_owned(),
+        source,
+    })
+}
+
+/// Binds an address for each worker, although this process may have the port on another address.
+pub(crate) fn bind_beside(address: SocketAddr, count: usize) -> io::Result<Vec<BoundSocket>> {
+    let sockets = if REUSE_PORT_BALANCES { count } else { 1 };
+    let (_, bound) = bind_tcp(address, sockets, true)?;
+    Ok(share(bound, count)?.1)
+}
+
+/// Returns whether a socket that listens on `listening` accepts connections to `ip`.
+pub(crate) fn covers(listening: IpAddr, ip: IpAddr) -> bool {
+    listening == ip || (listening.is_unspecified() && (listening.is_ipv6() || ip.is_ipv4()))
+}
+
+/// Returns a port that no socket has on any address. The socket that finds it does not listen.
+fn free_port() -> io::Result<u16> {
+    let find = || {
+        let socket = socket2::Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into())?;
+        let address = socket.local_addr()?.as_socket();
+        Ok(address.ok_or(io::ErrorKind::AddrNotAvailable)?.port())
+    };
+
+    for _ in 1..ATTEMPTS {
+        let port: io::Result<u16> = find();
+        if !port
+            .as_ref()
+            .is_ok_and(|port| APPLICATION_PORTS.contains(port))
+        {
+            return port;
+        }
+    }
+    find()
 }
 
 /// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so
@@ -77,10 +135,10 @@ fn bind_reachable(
     address: SocketAddr,
     count: usize,
 ) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
-    const ATTEMPTS: usize = 32;
-
+    // With a single worker, a second sidecar could silently share the port.
+    let shares_port = count > 1;
     for _ in 1..ATTEMPTS {
-        let (bound, sockets) = bind_tcp(address, count)?;
+        let (bound, sockets) = bind_tcp(address, count, shares_port)?;
         let may_be_closed = bound
             .tcp()
             .is_some_and(|it| APPLICATION_PORTS.contains(&it.port()));
@@ -88,21 +146,20 @@ fn bind_reachable(
             return Ok((bound, sockets));
         }
     }
-    bind_tcp(address, count)
+    bind_tcp(address, count, shares_port)
 }
 
 /// Binds `count` sockets to one address. The kernel divides the connections among them.
 fn bind_tcp(
     mut address: SocketAddr,
     count: usize,
+    shares_port: bool,
 ) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
     let mut listeners = Vec::with_capacity(count);
     for _ in 0..count {
         let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_reuse_address(true)?;
-        // Only with several workers: with a single one, a second sidecar could silently share the
-        // port.
-        socket.set_reuse_port(count > 1)?;
+        socket.set_reuse_port(shares_port)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
 

@@ -66,6 +66,14 @@ impl Inherited {
         taken.map(|(_, socket)| socket).collect()
     }
 
+    /// Takes the sockets with a name, wherever they listen.
+    pub(crate) fn take_named(&mut self, name: &str) -> Vec<BoundSocket> {
+        let taken = self
+            .sockets
+            .extract_if(.., |(socket_name, _)| socket_name == name);
+        taken.map(|(_, socket)| socket).collect()
+    }
+
     /// Takes all sockets that are left in `other`.
     pub(crate) fn take_rest_of(&mut self, other: &mut Inherited) {
         self.sockets.append(&mut other.sockets);

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::mem::MaybeUninit;
-use std::net::{IpAddr, Ipv4Addr, Shutdown};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -24,6 +24,14 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
+    /// Returns the address at which a TCP connection has arrived.
+    pub(crate) fn local_address(&self) -> io::Result<Option<SocketAddr>> {
+        match self {
+            Socket::Tcp(socket) => socket.local_addr().map(Some),
+            Socket::Unix(_) => Ok(None),
+        }
+    }
+
     /// Waits until there may be something to read.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         match self {

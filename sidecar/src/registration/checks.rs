@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use callboard::internal::InProcessCheckExt as _;
 use callboard::internal::registration::Finding;
 use callboard::registration::InProcessCheck;
-use callboard_proto::CheckStatus;
 use callboard_proto::condition::{Cause, Condition};
+use callboard_proto::{CheckStatus, conceal};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +33,7 @@ pub(super) fn all(
 ) -> Vec<InProcessCheck> {
     let mut probes = Vec::new();
     if let Some(path) = &config.check_http {
-        probes.push((format!("http {path}"), Some(path.clone())));
+        probes.push((format!("http {}", conceal::url(path)), Some(path.clone())));
     }
     if config.check_tcp {
         probes.push((format!("tcp {}", application.current()), None));
@@ -42,11 +42,12 @@ pub(super) fn all(
     // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
     if probes.is_empty() {
         let check = Check::new("address".to_owned(), None, Some(Arc::clone(reach)));
-        return vec![
-            check
-                .schedule(config, leaving.clone())
-                .initially(CheckStatus::Passing),
-        ];
+        let status = if reach.awaits_address() {
+            initial_status
+        } else {
+            CheckStatus::Passing
+        };
+        return vec![check.schedule(config, leaving.clone()).initially(status)];
     }
 
     // One verdict on the address is enough, so only the first check gives it.
@@ -102,7 +103,13 @@ impl Check {
             let leaving = leaving.clone();
             async move {
                 let finding = check.run().await;
-                if !leaving.is_cancelled() {
+                // The registration logs it while the registry is away.
+                let is_early = finding.condition.cause == Cause::ListensElsewhere
+                    && check
+                        .reach
+                        .as_deref()
+                        .is_some_and(Reach::awaits_registration);
+                if !leaving.is_cancelled() && !is_early {
                     check.log_change(&finding);
                 }
                 finding

@@ -21,9 +21,11 @@ use tokio_util::sync::CancellationToken;
 use super::checks;
 use super::open_port::OwnPort;
 use super::probe::ApplicationAddress;
+use super::publisher::Publisher;
 use super::reach::{Front, Reach};
 use crate::config::{Config, InboundConfig, Protocol, ServiceConfig};
 use crate::error::Error;
+use crate::listeners::auto_port::AutoPort;
 
 /// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the
 /// sidecar and the SDK add.
@@ -49,9 +51,12 @@ impl ApplicationReadiness {
 }
 
 /// The ports of the inbound side, which are registered instead of the application's own.
+#[derive(Clone)]
 pub(crate) struct InboundPorts {
     /// The address for requests.
     pub(crate) requests: SocketAddr,
+    /// Opens that port at the registered address, unless its address was given.
+    pub(crate) auto: Option<Arc<AutoPort>>,
     /// Where they are forwarded to.
     pub(crate) application: Arc<ApplicationAddress>,
     /// The port for load probes.
@@ -114,6 +119,9 @@ impl Registration {
         }
 
         let served = inbound.as_ref().and_then(|ports| ports.served.clone());
+        let auto = inbound.as_ref().and_then(|ports| ports.auto.clone());
+        let publisher = auto.zip(settings.inbound.as_ref());
+        let publisher = publisher.map(|(port, config)| Publisher::new(port, config));
 
         // The checks go to the application directly, not through the inbound port.
         let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service_config.port));
@@ -125,7 +133,8 @@ impl Registration {
             ),
         };
         let own_port = OwnPort::of(settings, application.current());
-        let reach = Arc::new(Reach::new(client.clone(), &service_config, front, own_port));
+        let reach = Reach::new(client.clone(), &service_config, front, publisher, own_port);
+        let reach = Arc::new(reach);
         let leaving = CancellationToken::new();
         for check in checks::all(
             &service_config,

@@ -2,6 +2,7 @@
 //!
 //! `instance` registers and deregisters it. `checks` runs its health checks on this host, and
 //! `reach` adds whether callers can connect at the address that the catalog gives them.
+//! `publisher` opens the inbound port there.
 //! `open_port` finds a way around the mesh. `liveness` runs the `probe` of a check for a kubelet.
 
 mod checks;
@@ -9,6 +10,7 @@ mod instance;
 mod liveness;
 mod open_port;
 mod probe;
+mod publisher;
 mod reach;
 
 pub(crate) use instance::{

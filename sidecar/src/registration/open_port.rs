@@ -30,8 +30,8 @@ impl OwnPort {
         let inbound = config.inbound.as_ref()?;
         let number = application.tcp()?.port();
         // The inbound port may have the same number on another address.
-        let is_guarded =
-            inbound.mesh && !inbound.allow_open_port && inbound.listen.port() != number;
+        let is_inbound = inbound.listen.given().is_some_and(|it| it.port() == number);
+        let is_guarded = inbound.mesh && !inbound.allow_open_port && !is_inbound;
         is_guarded.then(|| OwnPort {
             number,
             found_open: Mutex::default(),

@@ -5,9 +5,9 @@
 //! container, says nothing from the inside.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard::Client;
 use callboard_proto::api::query::ReadOptions;
@@ -18,12 +18,22 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::open_port::OwnPort;
+use super::publisher::{Publisher, Unpublished, is_own};
 use crate::config::ServiceConfig;
+use crate::ports::bind::covers;
 
 /// The time limit for finding the registered address, and for each connection to this host.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the catalog is asked for that address.
 const LOOKUPS_MAX: u32 = 10;
+/// The pauses after which the catalog is asked again, while an agent passes a new instance on.
+const PAUSES: [Duration; 3] = [
+    Duration::from_millis(20),
+    Duration::from_millis(80),
+    Duration::from_millis(300),
+];
+/// How long a port follows an address from the catalog before it asks again. A node may move.
+const ADDRESS_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// What listens on the registered port, and where it is known or expected to.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +58,8 @@ pub(super) enum Unreachable {
          loopback; add --inbound auto, or let it listen on all addresses"
     )]
     Application { registered: SocketAddr },
+    #[error(transparent)]
+    Unpublished(#[from] Unpublished),
 }
 
 /// Whether callers reach the instance.
@@ -55,11 +67,14 @@ pub(super) struct Reach {
     client: Client,
     service: String,
     front: Front,
+    publisher: Option<Publisher>,
     own_port: Option<OwnPort>,
     /// The ID of the instance, once the registry has it.
     id: watch::Sender<Option<String>>,
     /// The host that callers connect to, once it is known.
     host: Mutex<Option<String>>,
+    /// When the catalog last showed that host; none if it is in the settings.
+    host_read: Mutex<Option<Instant>>,
     lookups: AtomicU32,
     /// Whether a connection there has succeeded. No further one is made then, because databases
     /// log or even block a client that only connects.
@@ -71,6 +86,7 @@ impl Reach {
         client: Client,
         config: &ServiceConfig,
         front: Front,
+        publisher: Option<Publisher>,
         own_port: Option<OwnPort>,
     ) -> Reach {
         warn_of_unmapped_port(config, front);
@@ -79,9 +95,11 @@ impl Reach {
             client,
             service: config.name.clone(),
             front,
+            publisher,
             own_port,
             id: watch::Sender::new(None),
             host: Mutex::new(config.address.clone().filter(|host| !host.is_empty())),
+            host_read: Mutex::default(),
             lookups: AtomicU32::new(0),
             is_confirmed: AtomicBool::new(false),
         }
@@ -94,16 +112,36 @@ impl Reach {
         }
     }
 
+    /// Returns whether the inbound port still waits for its address.
+    pub(super) fn awaits_address(&self) -> bool {
+        self.publisher.is_some() && self.host.lock().is_none()
+    }
+
+    /// Returns whether it cannot know that address, because the registry has not responded yet.
+    pub(super) fn awaits_registration(&self) -> bool {
+        self.awaits_address() && self.id.borrow().is_none()
+    }
+
     /// Makes the next [`Reach::verify`] try the address again.
     pub(super) fn doubt(&self) {
         self.is_confirmed.store(false, Relaxed);
     }
 
-    /// Tries the registered address, if it is one of this host.
+    /// Opens the inbound port at the registered address, if it is to follow that. Otherwise tries
+    /// the address, if it is one of this host.
     ///
     /// # Errors
     /// When callers are certain to be refused there.
     pub(super) async fn verify(&self) -> Result<(), Unreachable> {
+        if let Some(publisher) = &self.publisher {
+            let read = *self.host_read.lock();
+            if self.awaits_address() || read.is_some_and(|at| at.elapsed() > ADDRESS_AGE_MAX) {
+                self.learn_host().await;
+            }
+            let host = self.host.lock().clone();
+            return Ok(publisher.publish(host.as_deref()).await?);
+        }
+
         if self.is_confirmed.load(Relaxed) {
             return Ok(());
         }
@@ -149,14 +187,32 @@ impl Reach {
     async fn registered_ip(&self) -> Option<IpAddr> {
         // The catalog never shows the instance to a token without the right to read nodes.
         if self.host.lock().is_none() && self.lookups.load(Relaxed) < LOOKUPS_MAX {
-            let found = timeout(STEP_TIMEOUT, self.read_host()).await.ok()?;
-            *self.host.lock() = found;
+            self.learn_host().await;
         }
         self.host.lock().as_ref()?.parse().ok()
     }
 
+    /// Takes the host from the catalog, if that shows it in time.
+    async fn learn_host(&self) {
+        let reading = async {
+            for pause in PAUSES {
+                if let Some(host) = self.read_host().await {
+                    return Some(host);
+                }
+                tokio::time::sleep(pause).await;
+            }
+            self.read_host().await
+        };
+
+        if let Ok(Some(host)) = timeout(STEP_TIMEOUT, reading).await {
+            *self.host.lock() = Some(host);
+        }
+        // After a failure, a known host is kept for another while.
+        *self.host_read.lock() = Some(Instant::now());
+    }
+
     /// Reads the address of the instance from the catalog, where it defaults to that of its node.
-    /// Returns an empty one if it is not of this host, and none if it is worth asking again.
+    /// Returns none if it is worth asking again.
     async fn read_host(&self) -> Option<String> {
         let mut id = self.id.subscribe();
         let id = id.wait_for(Option::is_some).await.ok()?.clone()?;
@@ -172,18 +228,16 @@ impl Reach {
         let entries = read.await.ok()?.value;
 
         // Instances on other nodes may have the same ID and port.
-        let mut hosts = entries
+        let hosts: Vec<&str> = entries
             .iter()
             .filter(|entry| entry.service.id.as_str() == id)
             .map(|entry| match &*entry.service.address {
                 "" => &*entry.node.address,
                 own => own,
             })
-            .peekable();
-        // An agent passes a new instance on to the servers a moment later.
-        hosts.peek()?;
-        let own = hosts.find(|host| host.parse().is_ok_and(is_own));
-        Some(own.unwrap_or_default().to_owned())
+            .collect();
+        let own = hosts.iter().find(|host| host.parse().is_ok_and(is_own));
+        own.or(hosts.first()).map(|host| (*host).to_owned())
     }
 }
 
@@ -202,16 +256,6 @@ fn warn_of_unmapped_port(config: &ServiceConfig, front: Front) {
             "registering the inner port with an address outside this container"
         );
     }
-}
-
-/// Returns whether a socket that listens on `listening` accepts connections to `ip`.
-fn covers(listening: IpAddr, ip: IpAddr) -> bool {
-    listening == ip || (listening.is_unspecified() && (listening.is_ipv6() || ip.is_ipv4()))
-}
-
-/// Returns whether this host has the address. Only then can a socket be bound to it.
-fn is_own(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 async fn connect(address: SocketAddr) -> Result<(), ErrorKind> {

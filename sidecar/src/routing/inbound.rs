@@ -50,6 +50,9 @@ pub(crate) struct Inbound {
     mesh: Option<(Mesh, Plaintext)>,
     /// Shared by all workers; none without a registry.
     limiter: Option<RateLimiter>,
+    /// Whether the operator has given it no address that other hosts reach.
+    pub(super) is_local_port: bool,
+    publishes_raw_tcp: bool,
 }
 
 /// Follows the rate limits of the application, if there is a registry.
@@ -83,6 +86,8 @@ impl Inbound {
             trusted_edges: config.trusted_edges.clone(),
             mesh,
             limiter,
+            is_local_port: config.listen.given().is_none_or(|it| it.ip().is_loopback()),
+            publishes_raw_tcp: config.publishes_raw_tcp(),
         }
     }
 
@@ -136,6 +141,24 @@ impl Inbound {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
         })
+    }
+
+    /// Checks that another host may open a raw connection, which would look local to the
+    /// application.
+    pub(super) fn admit_raw_from_afar(&self) -> io::Result<()> {
+        static HINT: Once = Once::new();
+
+        if self.publishes_raw_tcp {
+            return Ok(());
+        }
+        HINT.call_once(|| {
+            tracing::warn!(
+                hint = "add --mesh, or --inbound auto if the application has a login of its own",
+                "refused a raw TCP connection of another host; further ones are only counted"
+            );
+        });
+        self.count_refused_connection(None, Rejection::Denied);
+        Err(io::ErrorKind::PermissionDenied.into())
     }
 
     /// Counts a connection that is refused before any request.

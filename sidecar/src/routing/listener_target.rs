@@ -6,12 +6,14 @@
 use std::io;
 use std::sync::Arc;
 
+use callboard_proto::browser;
 use http::{HeaderMap, Request, Response};
 use parking_lot::RwLock;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::inbound::Inbound;
 use super::outbound::{FindError, Outbound};
+use crate::clients::browsers;
 use crate::clients::client_io::ClientStream;
 use crate::clients::outside::OutsideConnection;
 use crate::clients::request_body::RequestBody;
@@ -20,6 +22,7 @@ use crate::edge::refusal::Refusal;
 use crate::edge::rules::EdgePort;
 use crate::forward::local_reply::ReplyFormat;
 use crate::forward::response_body::ResponseBody;
+use crate::outcome::Failure;
 use crate::ports::socket::Socket;
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::worker::{Client, Worker};
@@ -51,6 +54,7 @@ pub(crate) struct Opened {
 pub(crate) enum Unrouted {
     Outbound(FindError),
     Edge(Refusal),
+    Browser(browser::Refusal),
 }
 
 impl Unrouted {
@@ -63,6 +67,10 @@ impl Unrouted {
         match self {
             Unrouted::Outbound(error) => error.local_reply(client, format),
             Unrouted::Edge(refusal) => refusal.local_reply(client, format),
+            Unrouted::Browser(refusal) => {
+                client.worker.counters.failed(Failure::Denied);
+                Failure::Denied.local_reply(format, browsers::explain(&refusal))
+            }
         }
     }
 }
@@ -74,6 +82,23 @@ impl ListenerTarget {
             ListenerTarget::Upstream(upstream) => Some(Arc::clone(&upstream.read())),
             ListenerTarget::Inbound(inbound) => Some(Arc::clone(inbound.application())),
             ListenerTarget::Outbound(_) | ListenerTarget::Edge(_) => None,
+        }
+    }
+
+    /// Returns whether the port is for programs, and not one that the operator has put on the web.
+    pub(crate) fn is_local_port(&self) -> bool {
+        match self {
+            ListenerTarget::Upstream(_) | ListenerTarget::Outbound(_) => true,
+            ListenerTarget::Inbound(inbound) => inbound.is_local_port,
+            ListenerTarget::Edge(_) => false,
+        }
+    }
+
+    /// Checks that a raw connection may be forwarded. An error means that it is closed.
+    pub(crate) fn admit_raw(&self, is_other_host: bool) -> io::Result<()> {
+        match self {
+            ListenerTarget::Inbound(inbound) if is_other_host => inbound.admit_raw_from_afar(),
+            _ => Ok(()),
         }
     }
 
@@ -157,6 +182,11 @@ impl ListenerTarget {
         request: &mut Request<RequestBody>,
         client: &Client,
     ) -> Result<(Arc<WorkerUpstream>, Option<Admitted>), Box<Unrouted>> {
+        if let Some(port) = client.guarded_port {
+            let checked = client.worker.browsers.check_call(request, port);
+            checked.map_err(|refusal| Box::new(Unrouted::Browser(refusal)))?;
+        }
+
         match self {
             ListenerTarget::Upstream(upstream) => Ok((Arc::clone(&upstream.read()), None)),
             ListenerTarget::Inbound(inbound) => Ok((Arc::clone(inbound.application()), None)),

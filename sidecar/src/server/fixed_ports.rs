@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use callboard::balance::Balancer;
 use callboard::internal::ClientExt as _;
-use callboard::internal::call::ServedLog;
 use callboard::internal::mesh::Plaintext;
 use callboard::mesh::Mesh;
 use callboard::server::load::{LoadReporter, Responder};
@@ -17,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::Addresses;
 use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfig};
 use crate::error::Error;
-use crate::listeners::accept::OpenListener;
+use crate::listeners::accept::{Dispatch, OpenListener};
+use crate::listeners::auto_port::AutoPort;
 use crate::ports::socket::BoundSocket;
 use crate::registration::{ApplicationAddress, InboundPorts};
 use crate::routing::inbound::{Inbound, rate_limiter};
@@ -25,27 +25,21 @@ use crate::routing::listener_target::ListenerTarget;
 use crate::routing::outbound::Outbound;
 use crate::upstreams::directory::{Directory, application_endpoint};
 
-/// The inbound port while it is served.
-pub(super) struct OpenInbound {
-    address: SocketAddr,
-    /// Where the application listens.
-    application: Arc<ApplicationAddress>,
-    responder: Responder,
-    served: Option<Arc<ServedLog>>,
-    /// Cancelling it closes the port.
-    pub(super) close_signal: CancellationToken,
+/// The sockets of the inbound port.
+#[derive(Default)]
+pub(super) struct InboundSockets {
+    pub(super) bound: Vec<BoundSocket>,
+    /// Those of a replaced process at the registered address.
+    pub(super) registered: Vec<BoundSocket>,
 }
 
-impl OpenInbound {
-    /// Returns the ports to register.
-    pub(super) fn ports(&self) -> InboundPorts {
-        InboundPorts {
-            requests: self.address,
-            application: Arc::clone(&self.application),
-            probes: self.responder.port(),
-            served: self.served.clone(),
-        }
-    }
+/// The inbound port while it is served.
+pub(super) struct OpenInbound {
+    pub(super) ports: InboundPorts,
+    /// Responds to load probes, unless `ports.auto` does.
+    _responder: Option<Responder>,
+    /// Cancelling it closes the port.
+    pub(super) close_signal: CancellationToken,
 }
 
 /// Serves the shared outbound port, if the settings have one.
@@ -73,13 +67,14 @@ pub(super) fn open_outbound(
 /// Starts to serve the inbound port, through which callers reach the local application, and a UDP
 /// port on which they can probe its load. Returns `None` if no inbound port is configured.
 ///
-/// `bound` has the port's listening sockets, which are sent to the `workers`. `mesh` is the sidecar's identity for mutual TLS, if it has one.
+/// The `sockets` are sent to the `workers`. `mesh` is the sidecar's identity for mutual TLS, if it
+/// has one.
 pub(super) async fn open_inbound(
     config: &Config,
     addresses: &Addresses,
     directory: &Directory,
     mesh: Option<Mesh>,
-    bound: Vec<BoundSocket>,
+    sockets: InboundSockets,
     workers: &[UnboundedSender<OpenListener>],
 ) -> Result<Option<OpenInbound>, Error> {
     let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
@@ -123,11 +118,13 @@ pub(super) async fn open_inbound(
             limiter.clone(),
         ))
     });
-    let close_signal = distribute(bound, targets, inbound.accept_proxy_protocol, workers);
+    let close_signal = CancellationToken::new();
+    let dispatch = Dispatch::new(targets, inbound.accept_proxy_protocol, workers);
+    dispatch.send(sockets.bound, &close_signal);
 
     // Any port will do, because callers find it in the registration.
     let probe_address = SocketAddr::new(address.ip(), 0);
-    let responder = Responder::bind(reporter, probe_address)
+    let responder = Responder::bind(reporter.clone(), probe_address)
         .await
         .map_err(|source| Error::Listen {
             what: "load probes".to_owned(),
@@ -135,11 +132,27 @@ pub(super) async fn open_inbound(
             source,
         })?;
 
-    Ok(Some(OpenInbound {
-        address,
+    let mut ports = InboundPorts {
+        requests: address,
+        auto: None,
         application,
-        responder,
+        probes: responder.port(),
         served,
+    };
+    let responder = if inbound.listen.given().is_some() {
+        Some(responder)
+    } else {
+        let auto = AutoPort::new(address, dispatch, close_signal.clone(), reporter, responder);
+        auto.serve(sockets.registered)
+            .await
+            .map_err(Error::Replace)?;
+        ports.auto = Some(Arc::new(auto));
+        None
+    };
+
+    Ok(Some(OpenInbound {
+        ports,
+        _responder: responder,
         close_signal,
     }))
 }
@@ -147,20 +160,24 @@ pub(super) async fn open_inbound(
 /// Every connection to the application comes from the sidecar, so a rule that trusts local clients
 /// admits remote callers too.
 fn log_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
-    if inbound.mesh || inbound.send_proxy_protocol.is_some() || address.ip().is_loopback() {
+    let stays_local = match inbound.listen.given() {
+        Some(_) => address.ip().is_loopback(),
+        None => inbound.protocol == Protocol::Tcp && !inbound.publishes_raw_tcp(),
+    };
+    if inbound.mesh || inbound.send_proxy_protocol.is_some() || stays_local {
         return;
     }
 
     // Databases have such a rule by default.
     if inbound.protocol == Protocol::Tcp {
         tracing::warn!(
-            %address,
+            port = address.port(),
             "callers of the inbound port look local to the application; if it trusts local \
              clients, add --mesh, or let it read the PROXY protocol"
         );
     } else {
         tracing::info!(
-            %address,
+            port = address.port(),
             "callers of the inbound port look local to the application; if it trusts local \
              clients, add --mesh, or let it read X-Forwarded-For"
         );
@@ -177,27 +194,15 @@ fn redirect(balancer: Balancer, service: ServiceConfig) -> impl Fn(&ListenAddres
     }
 }
 
-/// Gives the sockets of a port to the workers, of which each has a target. There may be more
-/// sockets than workers. Returns the token that closes the port.
+/// Gives the sockets of a port to the workers, of which each has a target. Returns the token that
+/// closes the port.
 pub(super) fn distribute(
     bound: Vec<BoundSocket>,
     targets: impl Iterator<Item = ListenerTarget>,
     expects_proxy_header: bool,
     workers: &[UnboundedSender<OpenListener>],
 ) -> CancellationToken {
-    let targets: Vec<_> = targets.map(Arc::new).collect();
     let closed = CancellationToken::new();
-
-    for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
-        let target = Arc::clone(target);
-        let closed = closed.clone();
-        // A worker that has ended is noticed by the server.
-        let _ = worker.send(OpenListener {
-            bound,
-            target,
-            closed,
-            expects_proxy_header,
-        });
-    }
+    Dispatch::new(targets, expects_proxy_header, workers).send(bound, &closed);
     closed
 }

@@ -4,6 +4,7 @@
 //! `start` builds it, and `stop` ends its workers.
 
 use std::future::pending;
+use std::io;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,6 +26,7 @@ use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
 use crate::config::{Config, check};
 use crate::error::Error;
+use crate::listeners::auto_port::AutoPort;
 use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
 use crate::ports::socket::BoundSocket;
@@ -122,16 +124,28 @@ impl Running {
 
     /// Starts a new process, and sends it all listening sockets.
     fn start_successor(&mut self) {
+        match self.spawn_with_sockets() {
+            Ok(successor) => self.successor = Some(successor),
+            Err(error) => tracing::error!(%error, "could not start a new process; continuing"),
+        }
+    }
+
+    fn spawn_with_sockets(&self) -> io::Result<Successor> {
         let fixed_sockets = self
             .fixed_sockets
             .iter()
             .map(|(name, socket)| (name.clone(), socket));
+        let registered = self.auto_port().map(AutoPort::sockets).transpose()?;
+        let registered = registered.iter().flatten();
+        let registered = registered.map(|socket| (AutoPort::SOCKET_NAME.to_owned(), socket));
         let edge_sockets = self.edge.iter().flat_map(|edge| edge.ports.sockets());
+
         let sockets = fixed_sockets.chain(self.upstream_ports.sockets());
-        match Successor::start(sockets.chain(edge_sockets)) {
-            Ok(successor) => self.successor = Some(successor),
-            Err(error) => tracing::error!(%error, "could not start a new process; continuing"),
-        }
+        Successor::start(sockets.chain(registered).chain(edge_sockets))
+    }
+
+    fn auto_port(&self) -> Option<&AutoPort> {
+        self.inbound.as_ref()?.ports.auto.as_deref()
     }
 
     /// Applies reloaded settings to the running sidecar, and logs those that need a restart. The
@@ -200,6 +214,9 @@ impl Running {
         // keep the ports open after the workers have closed their listeners.
         self.fixed_sockets.clear();
         self.upstream_ports.release_sockets();
+        if let Some(port) = self.auto_port() {
+            port.release_sockets();
+        }
         if let Some(edge) = &mut self.edge {
             edge.ports.release_sockets();
         }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::{Addresses, variable_names};
 use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
-use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
+use super::fixed_ports::{InboundSockets, open_inbound, open_outbound};
 use super::life_report::LifeReport;
 use super::lifecycle::Lifecycle;
 use super::running::Running;
@@ -25,11 +25,13 @@ use super::upstream_ports::Ports;
 use super::{mesh_identity, pod_name, unknown_upstreams};
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
+use crate::clients::browsers::BrowserGuard;
 use crate::config::{CallConfig, Config, Policy, Protocol};
 use crate::error::Error;
+use crate::listeners::auto_port::AutoPort;
 use crate::listeners::threads::WorkerPool;
 use crate::ports::application_port::ApplicationPort;
-use crate::ports::bind::bind;
+use crate::ports::bind::{bind, bind_for_any_address};
 use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
@@ -51,7 +53,7 @@ pub struct Server {
     admin: Vec<BoundSocket>,
     /// One listener for each worker; the same for each upstream.
     outbound: Vec<BoundSocket>,
-    inbound: Vec<BoundSocket>,
+    inbound: InboundSockets,
     upstreams: Vec<Vec<BoundSocket>>,
     edge: Option<BoundEdge>,
     application_port: Option<ApplicationPort>,
@@ -102,12 +104,16 @@ impl Server {
             outbound_address = Some(address);
         }
 
-        let mut inbound = Vec::new();
+        let mut inbound = InboundSockets::default();
         let mut inbound_address = None;
         if let Some(port) = &config.inbound {
-            let (address, bound) =
-                bind(INBOUND, &port.listen.into(), config.threads, &mut inherited)?;
-            inbound = bound;
+            let (address, bound) = if let Some(given) = port.listen.given() {
+                bind(INBOUND, &given.into(), config.threads, &mut inherited)?
+            } else {
+                inbound.registered = inherited.take_named(AutoPort::SOCKET_NAME);
+                bind_for_any_address(INBOUND, config.threads, &mut inherited)?
+            };
+            inbound.bound = bound;
             inbound_address = Some(address);
         }
 
@@ -265,7 +271,7 @@ impl Server {
         let fixed_sockets = clone_sockets(&[
             (ADMIN, &self.admin),
             (OUTBOUND, &self.outbound),
-            (INBOUND, &self.inbound),
+            (INBOUND, &self.inbound.bound),
         ])?;
 
         let admin_port = admin_listener(self.admin)?;
@@ -312,7 +318,7 @@ impl Server {
         // The admin port streams user events to the application, until this token is cancelled.
         let event_streams = CancellationToken::new();
         let events = Events::new(client.clone(), event_streams.clone());
-        let inbound_ports = inbound.as_ref().map(OpenInbound::ports);
+        let inbound_ports = inbound.as_ref().map(|inbound| inbound.ports.clone());
         let registration =
             Registration::start(&config, addresses.admin, inbound_ports, client, inherited).await?;
 
@@ -332,7 +338,7 @@ impl Server {
             mesh,
             edge: edge.as_ref().map(Edge::status),
         });
-        let admin_task = tokio::spawn(admin.serve(admin_port));
+        let admin_task = tokio::spawn(admin.serve(admin_port, BrowserGuard::new(&config)));
 
         let ejection_log_task = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
         let close_unused_task = tokio::spawn(close_unused(

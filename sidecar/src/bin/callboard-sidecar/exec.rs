@@ -29,6 +29,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
     }
     // No other client has to notice the stop.
     config.timeouts.settle = Duration::ZERO;
+    config.is_beside_browser = true;
 
     // A panic is logged. The command decides for itself what a failed call means.
     panics::watch();
