@@ -12,7 +12,7 @@ use serde_json::json;
 fn an_agent_without_servers_gives_nothing_that_is_refuted_or_too_old() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings =
-        json!({"acl": {"enabled": true, "tokens": {"initial_management": MANAGEMENT}}}).to_string();
+        json!({"acl": {"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}}}).to_string();
     let mut server =
         Member::configured("server", dir.path(), &["-server", "-bootstrap"], &settings);
     let agent = Member::configured("agent", dir.path(), &["-dns-port", "0"], &settings);

@@ -12,7 +12,7 @@ fn every_server_knows_who_wrote_through_any_node() {
     let mut nodes = cluster([&binaries::control(); 3], directory.path());
     wait_for_voters(&nodes);
     for (name, is_replica) in [("agent", false), ("replica", true)] {
-        let settings = json!({"acl": {"enabled": true}, "read_replica": is_replica}).to_string();
+        let settings = json!({"acl": {"enabled": true, "default_policy": "allow"}, "read_replica": is_replica}).to_string();
         let agent = Member::configured(name, directory.path(), &[], &settings);
         agent.join(&nodes[0]);
         wait_for_leader(&agent);

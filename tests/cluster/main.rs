@@ -13,6 +13,7 @@
 //! | `cut_off`, `agent_cache` | clients of a server without a leader; a client agent without servers |
 //! | `readiness`, `open_files` | the start under an orchestrator; more connections than descriptors |
 //! | `disclosure` | gossip keys and xDS addresses, which only permitted callers get |
+//! | `gossip_key` | starts that are refused without a secret; the key on the port between nodes |
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `node_tls`, `readable_secrets` | the RPC port, and turning on its TLS; the secrets of tokens |
@@ -40,6 +41,7 @@ mod expensive_writes;
 // Only Linux can change the limits of another process.
 #[cfg(target_os = "linux")]
 mod full_host;
+mod gossip_key;
 mod half_network;
 mod history;
 mod identity;

@@ -71,7 +71,7 @@ fn a_server_is_ready_only_as_a_voter() {
 fn a_deleted_initial_token_stays_deleted_and_a_changed_one_is_created() {
     let dir = tempfile::tempdir().unwrap();
     let start = |secret: &str| {
-        let settings = json!({"acl": {"enabled": true, "tokens": {"initial_management": secret}}});
+        let settings = json!({"acl": {"enabled": true, "default_policy": "allow", "tokens": {"initial_management": secret}}});
         Member::configured("s1", dir.path(), SERVER, &settings.to_string())
     };
     let own = |server: &Member, secret| server.http.with_token(secret).get("/v1/acl/token/self");
@@ -129,7 +129,7 @@ fn a_node_follows_its_token_file() {
 #[test]
 fn a_node_without_a_leader_refuses_nothing_that_it_cannot_know() {
     let dir = tempfile::tempdir().unwrap();
-    let settings = r#"{"acl": {"enabled": true, "tokens": {"initial_management": "root", "agent_recovery": "own", "default": "own"}}}"#;
+    let settings = r#"{"acl": {"enabled": true, "default_policy": "allow", "tokens": {"initial_management": "root", "agent_recovery": "own", "default": "own"}}}"#;
     let flags = ["-server", "-bootstrap-expect", "2", "-dns-port", "0"];
     let [mut one, mut two] =
         ["s1", "s2"].map(|name| Member::configured(name, dir.path(), &flags, settings));

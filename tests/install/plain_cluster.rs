@@ -21,6 +21,7 @@ fn a_plain_cluster_forms_and_outlasts_the_restart_of_a_server() {
     }
 
     let mut site = Site::new(&HOSTS);
+    site.share_gossip_key(&HOSTS.map(|(name, _)| name));
     site.follow(&read(PAGE).expect("the page exists"));
 
     site.check("h4", "callboard kv put after restart", "Success!…");

@@ -98,6 +98,15 @@ impl Site {
         assert!(printed.contains(reason), "{command}: {printed}");
     }
 
+    /// Sets `KEY` to one new gossip key on each host, as a page asks its reader to.
+    pub(crate) fn share_gossip_key(&mut self, names: &[&str]) {
+        let key = self.host(OWN).run("callboard keygen");
+        let command = format!("KEY={}", key.expect("a key is made").trim());
+        for name in names {
+            self.check(name, &command, "");
+        }
+    }
+
     pub(crate) fn follow(&mut self, page: &str) {
         for step in steps(page) {
             let limit = if step.is_repeated {

@@ -1,5 +1,6 @@
 //! Both programs under systemd: starts that take long, reloads, a replacement, and the journal.
 
+use callboard_tests::member::GOSSIP_KEY;
 use callboard_tests::{binaries, needs};
 
 use crate::site::{OWN, Site};
@@ -12,8 +13,8 @@ fn install() -> Site {
         r#"cp '{}'/{{control,sidecar}}/systemd/*.service /etc/systemd/system
         getent passwd callboard || useradd --system --user-group callboard
         mkdir -p /etc/callboard/control
-        echo '{{"server": true, "bootstrap": true, "data_dir": "/var/lib/callboard", "bind_addr": "10.0.0.7"}}' \
-          >/etc/callboard/control/node.json
+        echo '{{"server": true, "bootstrap": true, "data_dir": "/var/lib/callboard", "bind_addr": "10.0.0.7",
+          "encrypt": "{GOSSIP_KEY}"}}' >/etc/callboard/control/node.json
         echo 'upstreams = ["web=9101"]' >/etc/callboard/sidecar.toml
         shown() {{ systemctl show --value --property "$2" "$1"; }}"#,
         binaries::workspace().display()

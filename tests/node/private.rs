@@ -82,6 +82,8 @@ fn secrets_of_join_settings_are_neither_logged_nor_shown() {
     assert!(!node.process.stderr().contains("curtain-call"));
 }
 
+const BROWSER: &str = "User-Agent: Mozilla/5.0\r\n";
+
 /// Sends a request for a key with this `Host` and further headers, and returns the status of the
 /// response.
 fn status(node: &Node, method: &str, host: &str, more: &str) -> u16 {
@@ -104,10 +106,11 @@ fn web_pages_cannot_use_a_node_that_needs_no_token() {
         "web.service.consul",
         "registry",
     ] {
-        assert_eq!(status("GET", host, ""), 200, "{host}");
+        assert_eq!(status("GET", host, BROWSER), 200, "{host}");
     }
     for host in ["rebound.example.net", "consul.example.com"] {
-        assert_eq!(status("GET", host, ""), 403, "{host}");
+        assert_eq!(status("GET", host, BROWSER), 403, "{host}");
+        assert_eq!(status("GET", host, ""), 200, "a program may use {host}");
     }
     assert_eq!(
         status("PUT", &own, "Origin: https://page.example.net\r\n"),
@@ -126,8 +129,8 @@ fn a_node_answers_to_the_host_names_of_its_settings() {
         "-hcl",
         r#"http_config { allowed_hosts = ["consul.example.com"] }"#,
     ]);
-    assert_eq!(status(&node, "PUT", "consul.example.com", ""), 200);
-    assert_eq!(status(&node, "PUT", "rebound.example.net", ""), 403);
+    assert_eq!(status(&node, "PUT", "consul.example.com", BROWSER), 200);
+    assert_eq!(status(&node, "PUT", "rebound.example.net", BROWSER), 403);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A member of a cluster: a control node started as test suites of Consul clients do it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -17,6 +17,9 @@ use crate::wait;
 pub const LONG: Duration = Duration::from_secs(30);
 /// The `agent_recovery` token of a member whose access control denies by default.
 pub const RECOVERY: &str = "recovery";
+
+/// The key of a member that is not on loopback, unless its settings mention `encrypt`.
+pub const GOSSIP_KEY: &str = "ICEiIyQlJicoKSorLC0uLw==";
 
 /// A member on its own loopback ports.
 #[derive(Debug)]
@@ -92,6 +95,11 @@ impl Member {
         // A WAN port in `settings` must count, and the flag would override it.
         if !settings.contains("serf_wan") {
             command.args(["-serf-wan-port", "0"]);
+        }
+        // A node that other hosts reach needs a secret.
+        let is_local = address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        if !is_local && !settings.contains("encrypt") {
+            command.args(["-encrypt", GOSSIP_KEY]);
         }
         // The flags of the test come last, so that they override the ones above.
         command.args(flags);

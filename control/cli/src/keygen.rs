@@ -1,9 +1,5 @@
 //! `keygen`: generates a gossip encryption key.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use ring::rand::{SecureRandom as _, SystemRandom};
-
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::print_line;
 
@@ -13,11 +9,7 @@ pub(crate) fn run() -> CommandResult {
     Ok(0)
 }
 
-/// 32 random bytes as base64.
 pub(crate) fn gossip_key() -> Result<String, Failure> {
-    let mut key = [0u8; 32];
-    SystemRandom::new().fill(&mut key).map_err(|_unspecified| {
-        Failure::new(Kind::Failed, "the system supplied no random bytes")
-    })?;
-    Ok(STANDARD.encode(key))
+    callboard_common::gossip_key::generate()
+        .map_err(|error| Failure::new(Kind::Failed, error.to_string()))
 }

@@ -154,6 +154,7 @@ impl AutoEncrypt {
         let client = RpcClient::new(
             Arc::new(TcpDialer),
             Some(self.rpc.for_certificate_request()),
+            Arc::default(),
         )
         .of_agent(&self.node);
         let response = client

@@ -105,6 +105,7 @@ pub use handle::restore::Restore;
 pub use handle::{Cluster, View};
 pub use leader_term::LeaderTerm;
 pub use membership::join::retry_join;
+pub use membership::known_members::has_known_members;
 pub use membership::leave::{LeaveError, Left};
 pub use membership::removal::ForceLeaveError;
 pub use membership::stored::FormerAddress;

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::NodeName;
@@ -36,7 +37,7 @@ pub struct Network {
     /// The maximum number of connections of one address to the port for internal requests.
     pub connections_per_address: usize,
     /// The keys of gossip.
-    pub keyring: Keyring,
+    pub keyring: Arc<Keyring>,
     /// The address that other nodes use.
     pub advertise: IpAddr,
     /// The node name.
@@ -102,7 +103,7 @@ impl ClusterOptions {
             gossip: GossipSockets::new(udp, tcp),
             tls: None,
             connections_per_address: 1024,
-            keyring: Keyring::open(crate::gossip::KeyringOptions::default()).unwrap(),
+            keyring: Arc::default(),
             advertise: any.ip(),
             name: NodeName::parse("n1").unwrap(),
             node_id: None,

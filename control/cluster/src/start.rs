@@ -85,7 +85,7 @@ impl Cluster {
             let (gossip, events) = Gossip::start(
                 local.clone(),
                 network.gossip,
-                Arc::new(network.keyring),
+                network.keyring,
                 network.gossip_options,
                 &consensus_tasks,
                 stop.clone(),
@@ -261,7 +261,11 @@ impl OpenLog {
         let hashes = machine.hashes.clone();
         let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
 
-        let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
+        let client = RpcClient::new(
+            network.gossip.dialer.clone(),
+            network.tls.clone(),
+            network.keyring.clone(),
+        );
         let client = if network.server {
             client
         } else {

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | the HTTP API | [`target`], [`responses`], [`watch`], [`exec`], [`event_filter`] |
 //! | other programs | [`consul`], [`consul_client`], [`dns_probe`], [`envoy`], [`grpc_rules`], [`kubernetes`] |
-//! | this host | [`child_process`], [`commit`], [`private_files`], [`tls`] |
+//! | this host | [`child_process`], [`commit`], [`gossip_key`], [`private_files`], [`tls`] |
 //! | people | [`text`], [`entry_protocols`] |
 
 pub mod child_process;
@@ -20,6 +20,7 @@ pub mod entry_protocols;
 pub mod envoy;
 pub mod event_filter;
 pub mod exec;
+pub mod gossip_key;
 pub mod grpc_rules;
 pub mod kubernetes;
 pub mod private_files;

@@ -11,8 +11,8 @@ use callboard_cluster::acl::SharedTokens;
 use callboard_cluster::identity::Identity;
 use callboard_cluster::links::{LinkOptions, Links};
 use callboard_cluster::{
-    self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring,
-    KeyringOptions, RpcHandlers, RpcServer, retry_join,
+    self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets,
+    RpcHandlers, RpcServer, retry_join,
 };
 use callboard_consensus::{Options, Role};
 use callboard_node::connect::{Authority, AuthorityOptions};
@@ -379,7 +379,7 @@ impl Node {
             },
             tls: None,
             connections_per_address: 1024,
-            keyring: Keyring::open(KeyringOptions::default()).expect("there is no key to be wrong"),
+            keyring: Arc::default(),
             advertise: self.ip,
             name: self.name.clone(),
             node_id: None,

@@ -60,6 +60,11 @@ pub(super) fn run(validate: Validate) -> CommandResult {
     }
     warnings.dedup();
 
+    // The key or `-insecure` may be on the command line of the agent.
+    warnings.extend(config.opening().map(|opening| {
+        format!("other hosts can reach this node, and {opening}; the agent does not start so")
+    }));
+
     if !validate.quiet.unwrap_or(false) {
         for warning in config.warnings.iter().chain(&warnings) {
             print_line(format!("warning: {warning}"))?;

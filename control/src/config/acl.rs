@@ -33,7 +33,16 @@ pub struct AclConfig {
 
 impl AclKeys {
     /// Validates the keys of `acl`, and reads the files of the agent's tokens.
-    pub(super) fn resolve(self) -> Result<AclConfig, ConfigError> {
+    pub(super) fn resolve(self, dev: bool) -> Result<AclConfig, ConfigError> {
+        // Consul's default is `allow`, with which a request without a token may do nearly all.
+        let enabled = self.enabled.unwrap_or(false);
+        let fallback = fallback("acl.default_policy", self.default_policy.as_deref())?;
+        if enabled && fallback.is_none() && !dev {
+            let reason = "is needed with acl.enabled: \"deny\" requires tokens, and \"allow\" lets \
+                          requests without a token read and write";
+            return Err(invalid("acl.default_policy", reason));
+        }
+
         // `down_policy` has no effect in Callboard, but a wrong value is refused.
         if let Some(policy) = &self.down_policy
             && !matches!(
@@ -98,9 +107,8 @@ impl AclKeys {
             .or(self.tokens.master)
             .filter(|token| !token.is_empty());
         Ok(AclConfig {
-            enabled: self.enabled.unwrap_or(false),
-            fallback: fallback("acl.default_policy", self.default_policy.as_deref())?
-                .unwrap_or_default(),
+            enabled,
+            fallback: fallback.unwrap_or_default(),
             key_list_policy: self.enable_key_list_policy.unwrap_or(false),
             hide_secrets: self.hide_secrets,
             token_persistence: self.enable_token_persistence.unwrap_or(false),

@@ -31,7 +31,6 @@ const UNSUPPORTED: &[&str] = &[
     "peering",
     "primary_gateways",
     "segment",
-    "serf_wan_allowed_cidrs",
     "telemetry.circonus",
     "telemetry.enable_host_metrics",
     "telemetry.filter_default",
@@ -143,6 +142,7 @@ fn drop_empty(file: &mut FileConfig) {
         &mut http.allowed_hosts,
         &mut file.auto_encrypt.dns_san,
         &mut file.serf_lan_allowed_cidrs,
+        &mut file.serf_wan_allowed_cidrs,
     ] {
         list.retain(|text| !text.trim().is_empty());
     }

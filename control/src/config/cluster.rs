@@ -54,6 +54,8 @@ pub struct ClusterSettings {
     pub read_replica: bool,
     /// The gossip encryption key: base64 of 16, 24 or 32 bytes.
     pub encrypt: Option<Secret>,
+    /// Whether other nodes may connect without a gossip key or certificate.
+    pub insecure: bool,
     /// Whether unencrypted gossip messages are rejected.
     pub encrypt_verify_incoming: bool,
     /// Whether gossip messages are sent encrypted.
@@ -109,6 +111,7 @@ impl ClusterSettings {
                 .or(file.non_voting_server)
                 .unwrap_or(false),
             encrypt: encrypt(file.encrypt.as_deref().unwrap_or(""))?,
+            insecure: file.insecure.unwrap_or(false),
             encrypt_verify_incoming: file.encrypt_verify_incoming.unwrap_or(true),
             encrypt_verify_outgoing: file.encrypt_verify_outgoing.unwrap_or(true),
             keyring_in_memory: file.disable_keyring_file.unwrap_or(false),

@@ -1,11 +1,13 @@
 //! The environment variables of Consul's container image. They take precedence over files, and
 //! flags over them.
 //!
-//! Callboard's own variables (`CALLBOARD_…`) are declared with the flags.
+//! Callboard's own variables (`CALLBOARD_…`) are declared with the flags, except the one with a
+//! token, which has no flag because other users can read a command line.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use callboard_cluster::acl::Secret;
 use serde_json::{Value, json};
 
 use super::error::ConfigError;
@@ -27,6 +29,8 @@ pub(super) struct Environment {
     /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability
     /// itself.
     pub(super) privileged_ports: bool,
+    /// `CALLBOARD_MANAGEMENT_TOKEN`: turns access control on, with this token for all rights.
+    pub(super) management_token: Option<Secret>,
     /// The other variables that begin with `CONSUL_`, with their values.
     pub(super) ignored: BTreeMap<String, String>,
     /// The container, if it is one of our image.
@@ -50,6 +54,10 @@ impl Environment {
                 .map(PathBuf::from)
                 .or(default_config_dir),
             privileged_ports: variable("CONSUL_ALLOW_PRIVILEGED_PORTS").is_some(),
+            management_token: std::env::var("CALLBOARD_MANAGEMENT_TOKEN")
+                .ok()
+                .filter(|token| !token.trim().is_empty())
+                .map(|token| Secret::new(token.trim())),
             ignored: all,
             image,
         })
@@ -62,9 +70,13 @@ impl Environment {
                 .as_ref()
                 .map(|name| format!("{{{{ GetInterfaceIP \"{name}\" }}}}"))
         };
+        let acl = self.management_token.as_ref().map(|token| {
+            let tokens = json!({"initial_management": &**token.reveal()});
+            json!({"enabled": true, "default_policy": "deny", "tokens": tokens})
+        });
         json!({
             "bind_addr": of(&self.bind_interface), "client_addr": of(&self.client_interface),
-            "data_dir": self.data_dir,
+            "data_dir": self.data_dir, "acl": acl,
         })
     }
 }

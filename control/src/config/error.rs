@@ -35,6 +35,21 @@ pub enum ConfigError {
     /// Only `-dev` works without a data directory.
     #[error("data_dir cannot be empty; set -data-dir, or use -dev to keep everything in memory")]
     NoDataDir,
+    /// `-single` would serve every host without a token.
+    #[error(
+        "the API would let every host read and write. Set one of these variables:\n  \
+         CALLBOARD_MANAGEMENT_TOKEN   requests need a token, and the one in this variable may do all\n  \
+         CALLBOARD_CLIENT=0.0.0.0     requests need no token; only for a trusted network"
+    )]
+    OpenApi,
+    /// A stranger could get into the cluster.
+    #[error("other hosts can reach the ports between nodes of this node, and {opening}.\n{remedy}")]
+    OpenNodePorts {
+        /// How.
+        opening: String,
+        /// What the operator can do, in lines.
+        remedy: String,
+    },
     /// The network interfaces of the host cannot be listed.
     #[error("listing the addresses of this host")]
     Host(#[source] std::io::Error),

@@ -74,6 +74,8 @@ keys! {
         pub(super) serf_lan: Option<String>,
         /// The networks from which gossip is accepted. Default: all.
         pub(super) serf_lan_allowed_cidrs: Vec<String>,
+        /// Must be empty. Restrict `ports.serf_wan` with a firewall instead.
+        pub(super) serf_wan_allowed_cidrs: Vec<String>,
         /// The address of the port for other datacenters. Default: as `bind_addr`.
         pub(super) serf_wan: Option<String>,
         /// Addresses that replace `client_addr` for one interface.
@@ -183,8 +185,12 @@ keys! {
         pub(super) non_voting_server: Option<bool>,
         /// Keeps a copy of the registry and responds to reads, but never votes. Default: `false`.
         pub(super) read_replica: Option<bool>,
-        /// The gossip key, as `callboard keygen` prints it.
+        /// The gossip key, as `callboard keygen` prints it. Without TLS, it also secures the other
+        /// ports between nodes.
         pub(super) encrypt: Option<String>,
+        /// Trusts the network: other nodes may connect without a gossip key or certificate.
+        /// Default: `false`.
+        pub(super) insecure: Option<bool>,
         /// With a key, refuses gossip that is not encrypted. Default: `true`.
         pub(super) encrypt_verify_incoming: Option<bool>,
         /// With a key, encrypts the gossip that this node sends. Default: `true`.
@@ -311,7 +317,6 @@ keys! {
         segment_limit: COMMERCIAL,
         segment_name_limit: COMMERCIAL,
         segments: COMMERCIAL,
-        serf_wan_allowed_cidrs: "restrict ports.serf_wan with a firewall, or with TLS",
         server_rejoin_age_max: "a server can rejoin after any time",
         snapshot_agent: "use snapshots",
         sync_coordinate_interval_min: OWN_GOSSIP,

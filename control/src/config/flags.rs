@@ -23,7 +23,7 @@ pub struct AgentFlags {
         value_name = "BOOL"
     )]
     pub dev: Option<bool>,
-    /// Run as a single server with the API on all addresses, unless other settings say otherwise
+    /// Run as a single server for other hosts; needs CALLBOARD_MANAGEMENT_TOKEN or -client
     #[arg(long, conflicts_with = "dev")]
     pub single: bool,
     /// Whether the binary was called as `consul`, which names the log file in a directory.
@@ -251,6 +251,17 @@ pub struct AgentFlags {
     /// Gossip encryption key, as `callboard keygen` prints it
     #[arg(long, value_name = "KEY")]
     pub encrypt: Option<EncryptKey>,
+    /// Trust the network: let other nodes connect without a gossip key or certificate
+    #[arg(
+        long,
+        env = "CALLBOARD_INSECURE",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_name = "BOOL",
+        value_parser = switch
+    )]
+    pub insecure: Option<bool>,
     /// Keep the gossip keyring in memory only
     #[arg(
         long = "disable-keyring-file",
@@ -339,6 +350,15 @@ pub struct UnneededFlags {
     segment: Option<String>,
 }
 
+/// Parses a switch that may come from the environment, where an empty value means off.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "1" | "yes" | "on" => Ok(true),
+        "false" | "0" | "no" | "off" | "" => Ok(false),
+        _ => Err("accepted: true, false"),
+    }
+}
+
 /// An encryption key on the command line; never printed.
 #[derive(Clone)]
 pub struct EncryptKey(String);
@@ -417,6 +437,7 @@ impl AgentFlags {
             "rejoin_after_leave": self.rejoin,
             "recursors": self.recursor,
             "encrypt": self.encrypt.as_ref().map(|key| &key.0),
+            "insecure": self.insecure,
             "disable_keyring_file": self.disable_keyring_file,
             "read_replica": self.read_replica,
         });

@@ -1,10 +1,11 @@
-//! Names the `CONSUL_…` variables that a node does not read.
+//! Names the `CONSUL_…` variables that a node does not read, and refuses those that matter.
 //!
 //! Other images of Consul, such as Bitnami's, turn them into settings. Their Compose files would
 //! otherwise give three servers that each lead a cluster of one.
 
 use std::collections::BTreeMap;
 
+use super::error::{ConfigError, invalid};
 use super::settings::Config;
 
 /// What a variable asks for. Images differ in their names, so single words decide.
@@ -17,21 +18,30 @@ enum Wish {
     AccessControl,
 }
 
-/// Adds a warning for each variable, and lists those whose wish the settings do not meet. A script
-/// that starts the node may have passed a variable on as a flag.
-pub(super) fn name_in(config: &mut Config, ignored: &BTreeMap<String, String>) {
+/// Adds a warning for each variable, and fails for those whose wish the settings do not meet. A
+/// script that starts the node may have passed a variable on as a flag.
+pub(super) fn check(
+    config: &mut Config,
+    ignored: &BTreeMap<String, String>,
+) -> Result<(), ConfigError> {
+    let mut unmet = Vec::new();
     for (name, value) in ignored {
         if is_for_others(name, value) {
             continue;
         }
 
         // The value may be a key, so it is never shown.
-        let mut warning = format!("the variable {name} is not read");
-        if let Some(wish) = Wish::of(name, value).filter(|wish| !wish.is_met(config)) {
-            warning += &format!(", so {}", wish.lack());
-            config.unmet_variables.push(name.clone());
+        let unread = format!("the variable {name} is not read");
+        match Wish::of(name, value).filter(|wish| !wish.is_met(config)) {
+            Some(wish) => unmet.push(format!("{unread}, so {}", wish.lack())),
+            None => config.warnings.push(unread),
         }
-        config.warnings.push(warning);
+    }
+
+    if unmet.is_empty() {
+        Ok(())
+    } else {
+        Err(invalid("environment", unmet.join("\n")))
     }
 }
 

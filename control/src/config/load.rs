@@ -2,8 +2,11 @@
 
 use std::path::PathBuf;
 
+use callboard_common::gossip_key;
+
 use super::error::{ConfigError, Origin};
 use super::flags::AgentFlags;
+use super::node_ports::Opening;
 use super::settings::Config;
 use super::{environment, host, ignored_variables, resolve};
 
@@ -36,7 +39,31 @@ impl Config {
         let environment = environment::Environment::read()?;
         let sources = resolve::gather(flags, &environment)?;
         let mut config = resolve::resolve(flags, sources, &host)?;
-        ignored_variables::name_in(&mut config, &environment.ignored);
-        Ok(config)
+        ignored_variables::check(&mut config, &environment.ignored)?;
+
+        match config.opening() {
+            Some(opening) => Err(refusal(opening)),
+            None => Ok(config),
+        }
+    }
+}
+
+/// The error for a node that a stranger could use, with a key that is ready to copy.
+fn refusal(opening: Opening) -> ConfigError {
+    let key = gossip_key::generate().ok().filter(|_| opening.needs_key());
+    let use_key = key.map(|key| {
+        format!(
+            "Give every node the same key, as -encrypt or in a file. This one is new:\n\n  \
+             encrypt = \"{key}\"\n\n"
+        )
+    });
+    let remedy = format!(
+        "{}If you trust every host on the network, or while you upgrade a running cluster, set \
+         -insecure or CALLBOARD_INSECURE=true.",
+        use_key.unwrap_or_default()
+    );
+    ConfigError::OpenNodePorts {
+        opening: opening.to_string(),
+        remedy,
     }
 }

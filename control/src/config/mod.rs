@@ -26,6 +26,7 @@ mod load;
 mod log;
 mod merge;
 mod net;
+mod node_ports;
 mod old_keys;
 mod parse;
 #[cfg(test)]
@@ -57,6 +58,7 @@ pub(crate) use image::is_in_image;
 pub use limits::{HttpSettings, LimitSettings, QuerySettings, RateMode, RequestRates};
 pub use log::{LogFile, LogSettings, SyslogSettings, parse_level};
 pub use net::{Address, NetSettings, PortRange, SocketRights};
+pub use node_ports::Opening;
 pub use settings::Config;
 pub use telemetry::TelemetrySettings;
 pub use tls::{TlsInterface, TlsSettings, TlsVersion};

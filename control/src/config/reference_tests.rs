@@ -104,7 +104,7 @@ fn the_reference_is_up_to_date() {
 #[test]
 fn a_stated_default_changes_nothing() {
     let load = |text: String| {
-        let base = r#"data_dir = "data" node_name = "n1" advertise_addr = "127.0.0.1" log_file = "node.log"
+        let base = r#"data_dir = "data" node_name = "n1" advertise_addr = "127.0.0.1" encrypt = "AAAAAAAAAAAAAAAAAAAAAA==" log_file = "node.log"
             audit_log { path = "audit.json" } snapshots { directory = "snapshots" }"#;
         let flags = AgentFlags {
             hcl: vec![base.to_owned(), text],

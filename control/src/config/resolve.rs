@@ -91,7 +91,7 @@ pub(super) fn resolve(
         mut warnings,
     } = sources.finish()?;
     if flags.single {
-        super::single::complete(&mut file);
+        super::single::complete(&mut file)?;
     }
 
     // Values that Consul accepts and this node cannot use are replaced first, with a warning, so
@@ -134,8 +134,9 @@ pub(super) fn resolve(
     let domain = file.domain.clone().unwrap_or_else(|| "consul".to_owned());
     let own_names = own_names(host, &node_name, &domain, file.alt_domain.as_deref());
     let notes = sort_ignored_keys(&unneeded, &mut warnings);
+    let names_address = super::node_ports::names_address(&file);
 
-    Ok(Config {
+    let mut config = Config {
         dev,
         node_name: NodeName::parse(&node_name)
             .map_err(|error| invalid("node_name", error.to_string()))?,
@@ -177,14 +178,19 @@ pub(super) fn resolve(
         http: HttpSettings::resolve(&file, &own_names)?,
         console: file.ui_config.enabled.or(file.ui).unwrap_or(true),
         auto_reload: file.auto_reload_config.unwrap_or(false),
-        acl: file.acl.resolve()?,
+        acl: file.acl.resolve(dev)?,
         telemetry: TelemetrySettings::resolve(file.telemetry, host.name.clone()),
         config_entries: entries(&file.config_entries.bootstrap, &mut warnings)?,
         dns: file.dns_config,
         notes,
         warnings,
-        unmet_variables: Vec::new(),
-    })
+    };
+
+    config.verify_callers_of_client_agent();
+    if !names_address {
+        config.keep_single_server_local();
+    }
+    Ok(config)
 }
 
 /// Adds a warning for each ignored key on which an installation may depend, and returns a note

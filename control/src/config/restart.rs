@@ -51,7 +51,7 @@ impl Config {
                 self.config_entries != later.config_entries,
             ),
             (
-                "server, joining, encrypt, autopilot and performance",
+                "server, joining, encrypt, insecure, autopilot and performance",
                 self.cluster != later.cluster,
             ),
             (

@@ -19,7 +19,8 @@ keys! {
     pub(super) struct AclKeys {
         /// Turns access control on. Default: `false`.
         pub(super) enabled: Option<bool>,
-        /// `allow` or `deny`, for requests that no rule matches. Default: `"allow"`.
+        /// `allow` or `deny`, for requests that no rule matches. Needed with `enabled`, except with
+        /// `-dev`, where it is `allow`.
         pub(super) default_policy: Option<String>,
         /// `allow`, `deny`, `extend-cache` or `async-cache`; checked, but without effect.
         pub(super) down_policy: Option<String>,

@@ -104,7 +104,4 @@ pub struct Config {
     pub notes: Vec<String>,
     /// Warnings about settings that work but should be changed, one line each.
     pub warnings: Vec<String>,
-    /// The ignored variables that ask for a cluster, encryption or access control, which these
-    /// settings lack.
-    pub unmet_variables: Vec<String>,
 }

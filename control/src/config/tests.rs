@@ -699,6 +699,8 @@ fn the_defaults_of_a_single_server_give_way_to_every_setting() {
         data_dir: Some("absent".into()),
         ..AgentFlags::default()
     };
+    let refusal = settle(&flags, &[]).unwrap_err();
+    assert!(refusal.contains("CALLBOARD_MANAGEMENT_TOKEN"), "{refusal}");
 
     for (fragment, name, address, bootstraps) in [
         ("", "callboard", "127.0.0.1", true),
@@ -709,7 +711,7 @@ fn the_defaults_of_a_single_server_give_way_to_every_setting() {
         ("retry_join = [\"one\"]", "box", "10.1.2.3", false),
         ("server = false", "box", "10.1.2.3", false),
     ] {
-        let config = settle(&flags, &[fragment]).unwrap();
+        let config = settle(&flags, &["client_addr = \"0.0.0.0\"", fragment]).unwrap();
         assert_eq!(config.node_name.as_str(), name, "{fragment}");
         assert_eq!(config.net.advertise.to_string(), address, "{fragment}");
         assert_eq!(config.cluster.bootstrap, bootstraps, "{fragment}");

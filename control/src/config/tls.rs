@@ -45,6 +45,14 @@ pub struct TlsInterface {
     pub server_name: Option<String>,
 }
 
+impl TlsInterface {
+    /// Whether nodes use certificates. Required verification never falls back to plaintext.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.cert_file.is_some() || self.verify_incoming || self.verify_outgoing
+    }
+}
+
 /// TLS settings per interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSettings {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::error::ConfigError;
+use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::parse::positive;
 
@@ -21,6 +21,11 @@ pub struct WanSettings {
 
 impl WanSettings {
     pub(super) fn resolve(file: &FileConfig) -> Result<WanSettings, ConfigError> {
+        if !file.serf_wan_allowed_cidrs.is_empty() {
+            let reason = "is not supported; restrict ports.serf_wan with a firewall, and remove it";
+            return Err(invalid("serf_wan_allowed_cidrs", reason));
+        }
+
         // No start depends on another datacenter, so both lists are retried.
         let retry_join = [&*file.start_join_wan, &*file.retry_join_wan].concat();
         let own = file.datacenter.as_deref().unwrap_or("dc1").to_lowercase();

@@ -113,15 +113,10 @@ impl Certificates {
 
     fn between_nodes(&mut self, config: &Config) -> Result<(), Error> {
         let own = &config.tls.internal_rpc;
-        // Required verification must never fall back to plain text.
-        if own.cert_file.is_some() || own.verify_incoming || own.verify_outgoing {
+        if own.is_on() {
             let is_client = !config.cluster.server && !config.cluster.read_replica;
             let is_issued = config.auto_encrypt.requests;
-            let tls = self.interface(
-                Purpose::InternalRpc,
-                own,
-                is_issued || (is_client && !own.verify_incoming),
-            )?;
+            let tls = self.interface(Purpose::InternalRpc, own, is_issued || is_client)?;
             self.links = Some(tls.clone());
             let rpc = RpcTls::new(tls, &server_name(config)).map_err(Error::ServerName)?;
             self.rpc = Some(if is_issued {

@@ -54,10 +54,6 @@ impl Node {
             tasks.job("token file", follow);
         }
 
-        api.cluster
-            .gossip()
-            .announce_unmet_variables(&config.unmet_variables)
-            .await;
         for address in &config.cluster.join {
             api.cluster
                 .gossip()

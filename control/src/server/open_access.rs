@@ -1,4 +1,4 @@
-//! Warns at start about settings that allow unauthenticated access.
+//! Warns at start about access that the operator has opened.
 
 use std::sync::Arc;
 
@@ -17,21 +17,20 @@ use crate::config::{Address, Config};
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let needs_no_token = !config.acl.enabled || config.acl.fallback == Fallback::Allow;
     let net = &config.net;
-    let rpc = &config.tls.internal_rpc;
     let on_network =
         |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
-    let is_node_port_public = !net.bind.is_loopback();
-    let is_gossip_public = !net.bind_gossip.is_loopback();
+    let is_gossip_open =
+        !net.bind_gossip.is_loopback() && !config.requires_gossip_key() && !config.needs_own_key();
 
     // Each row: whether it applies, the warning, and the setting that closes the access.
     let found = [
         (
-            is_node_port_public && rpc.cert_file.is_none() && !rpc.verify_outgoing,
-            "the node port is not encrypted and serves every host that reaches it",
-            "tls.internal_rpc",
+            config.cluster.insecure && !config.tls.internal_rpc.verify_incoming,
+            "every host that reaches the ports between nodes can read and change all data",
+            "insecure",
         ),
         (
-            is_gossip_public && config.cluster.encrypt.is_none(),
+            is_gossip_open,
             "gossip is not encrypted, and every host that reaches its port can join",
             "encrypt",
         ),
@@ -114,7 +113,10 @@ mod tests {
     #[test]
     fn only_what_others_can_reach_is_reported() {
         assert_eq!(open("bind_addr = \"127.0.0.1\""), Vec::<&str>::new());
-        assert_eq!(open("bind_addr = \"10.0.0.1\""), ["tls", "encrypt"]);
+        assert_eq!(
+            open("bind_addr = \"10.0.0.1\"\ninsecure = true"),
+            ["insecure", "encrypt"]
+        );
         assert_eq!(
             open("bind_addr = \"127.0.0.1\"\nclient_addr = \"0.0.0.0\""),
             ["acl"]

@@ -1,15 +1,17 @@
 //! Derives the options of each part from the settings, once at start.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use callboard_cluster::acl::{AclSettings, SharedTokens};
 use callboard_cluster::identity::{Identity, node_row, with_meta};
 use callboard_cluster::tls::{TlsSettings, TlsVersion};
 use callboard_cluster::{
-    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions,
-    Network, RpcTls,
+    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, KeyError, Keyring,
+    KeyringOptions, Network, RpcTls,
 };
+use callboard_common::gossip_key;
 use callboard_node::connect::AuthorityOptions;
 use callboard_node::dns::{DnsOptions, RecursorStrategy};
 use callboard_proto::acl::Fallback;
@@ -112,11 +114,18 @@ pub(super) fn cluster_options(
     let cluster = &config.cluster;
     // A development node keeps its log and its keyring in memory.
     let data_dir = config.data_dir.clone().filter(|_| !config.dev);
+    let own_key = config
+        .needs_own_key()
+        .then(gossip_key::generate)
+        .transpose();
+    let own_key = own_key.map_err(|_no_random_bytes| KeyError::Random)?;
+    let given_key = cluster.encrypt.as_ref().map(|key| &**key.reveal());
     let keyring = Keyring::open(KeyringOptions {
-        key: cluster.encrypt.as_ref().map(|key| &**key.reveal()),
+        key: given_key.or(own_key.as_deref()),
         data_dir: data_dir.as_deref().filter(|_| !cluster.keyring_in_memory),
         accept_plain: !cluster.encrypt_verify_incoming,
         send_plain: !cluster.encrypt_verify_outgoing,
+        insecure: cluster.insecure,
     })?;
 
     let mut gossip = GossipSockets::new(gossip.0, gossip.1);
@@ -132,7 +141,7 @@ pub(super) fn cluster_options(
         tls,
         connections_per_address: config.limits.node_connections_per_client,
         gossip,
-        keyring,
+        keyring: Arc::new(keyring),
         advertise: config.net.advertise,
         name: config.node_name.clone(),
         node_id: config.node_id.clone().or(adopted_id),

@@ -8,6 +8,8 @@ use tracing::info;
 use super::options::server_name;
 use crate::config::{Config, TlsInterface};
 
+const OWN_KEY: &str = "the key that this node has made; `callboard keyring -list` prints it";
+
 /// Logs the open ports.
 pub(super) fn log(
     config: &Config,
@@ -58,15 +60,18 @@ fn log_needs(
         (Some(_), false) => {
             "the gossip key for keyring operations only, because encrypt_verify_incoming is false"
         }
+        (None, _) if config.needs_own_key() => OWN_KEY,
         (None, _) => "nothing",
+    };
+    let tls = &config.tls.internal_rpc;
+    let between_nodes = if tls.is_on() {
+        node_port(tls, &server_name(config))
+    } else {
+        without_certificates(config).to_owned()
     };
 
     let lines = [
-        (
-            "between nodes",
-            true,
-            node_port(&config.tls.internal_rpc, &server_name(config)),
-        ),
+        ("between nodes", true, between_nodes),
         ("gossip", true, gossip.to_owned()),
         ("HTTP", http.is_some(), token.to_owned()),
         ("HTTPS", https.is_some(), https_needs),
@@ -87,14 +92,22 @@ fn log_needs(
     }
 }
 
-/// The credentials that a caller needs on the port between nodes.
+/// What a caller needs on the ports between nodes and datacenters, if TLS is not set up.
+pub(super) fn without_certificates(config: &Config) -> &'static str {
+    if config.needs_own_key() {
+        OWN_KEY
+    } else if config.cluster.insecure {
+        "nothing, because insecure is set"
+    } else if config.requires_gossip_key() {
+        "the gossip key (encrypt)"
+    } else {
+        "to be on this host; for other nodes, set encrypt"
+    }
+}
+
+/// The certificate that a caller needs on the port between nodes.
 fn node_port(tls: &TlsInterface, server: &str) -> String {
     let has_authorities = tls.ca_file.is_some() || tls.ca_path.is_some();
-    if tls.cert_file.is_none() && !tls.verify_outgoing {
-        return "nothing: every host that reaches the port can change the registry; set \
-                tls.internal_rpc"
-            .to_owned();
-    }
     let caller = match (has_authorities, tls.verify_incoming) {
         (true, true) => "a certificate of ca_file",
         (true, false) => "TLS without a certificate, because verify_incoming is false",
@@ -121,7 +134,6 @@ mod tests {
             let text = node_port(tls, "server.dc1.consul");
             assert!(parts.iter().all(|part| text.contains(part)), "{text}");
         };
-        check(&tls, &["nothing", "set tls.internal_rpc"]);
         tls.cert_file = Some("c".into());
         check(&tls, &["ca_file is not set"]);
         tls.ca_file = Some("ca".into());

@@ -3,9 +3,10 @@
 //!
 //! Pure. `server` calls it at start and after every reload.
 
-use callboard_api::{HostNames, HttpLimits, Rate};
+use callboard_api::{HttpLimits, Rate};
 use callboard_common::text::mask::mask_json;
 use callboard_node::telemetry::{Naming, Receiver};
+use callboard_proto::browser::HostNames;
 use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use callboard_cluster::links::LinkOptions;
+use callboard_cluster::links::{DIRECTORY_FILE, LinkOptions};
 use callboard_cluster::sockets::TcpDialer;
 use callboard_cluster::tls::Tls;
 use tokio::net::TcpListener;
@@ -15,15 +15,12 @@ use super::listen::listen;
 use super::options::{primary, tls_settings};
 use crate::config::Config;
 
-/// The file of the known datacenters. A server writes it at its first start with links.
-const FILE: &str = "datacenters.json";
-
 fn data_dir(config: &Config) -> Option<&Path> {
     config.data_dir.as_deref().filter(|_| !config.dev)
 }
 
 fn file(config: &Config) -> Option<PathBuf> {
-    data_dir(config).map(|folder| folder.join(FILE))
+    data_dir(config).map(|folder| folder.join(DIRECTORY_FILE))
 }
 
 /// Opens the WAN port, on which a server accepts links from other datacenters, or returns why it
@@ -34,6 +31,7 @@ fn file(config: &Config) -> Option<PathBuf> {
 pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     let tls = tls_settings(&config.tls.internal_rpc, None);
     let is_verified = tls.verify_outgoing && tls.verifies_server_names();
+    let has_key = config.requires_gossip_key() && !config.tls.internal_rpc.is_on();
     // Every Callboard release has this file in the data directory of a server.
     let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());
     let address = SocketAddr::new(config.net.bind_wan, config.net.serf_wan_port);
@@ -44,9 +42,9 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
         }
         Some(false) => Err("ports.serf_wan is -1".to_owned()),
         // A port that cannot tell who calls would be a way around tokens and certificates.
-        _ if !is_verified && (config.acl.enabled || tls.has_certificate()) => Err(
+        _ if !is_verified && !has_key && (config.acl.enabled || tls.has_certificate()) => Err(
             "with access control or TLS, links need ca_file, verify_outgoing and \
-             verify_server_hostname in tls.internal_rpc"
+             verify_server_hostname in tls.internal_rpc; without TLS, a gossip key is enough"
                 .to_owned(),
         ),
         // An upgrade must not open a port by itself, because the firewall may not cover it.
@@ -66,7 +64,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             let needs = if is_verified {
                 "the certificate of a server"
             } else {
-                "nothing; set tls.internal_rpc, or ports.serf_wan = -1"
+                super::port_report::without_certificates(config)
             };
             info!(
                 port = "between datacenters",

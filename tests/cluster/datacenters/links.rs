@@ -199,7 +199,11 @@ fn a_link_needs_the_certificate_of_a_server_of_its_datacenter() {
         &one.wan,
         "TLS on both",
     );
-    let guarded = WanServer::alone("dc4", folder.path(), &json!({"acl": {"enabled": true}}));
+    let guarded = WanServer::alone(
+        "dc4",
+        folder.path(),
+        &json!({"acl": {"enabled": true, "default_policy": "allow"}}),
+    );
     refused(&guarded.member, &one.wan, "verify_server_hostname");
     assert!(std::net::TcpStream::connect(&guarded.wan).is_err());
     assert_eq!(

@@ -276,13 +276,9 @@ fn a_link_needs_the_gossip_key() {
     for (name, settings) in [("dc3", json!({})), ("dc4", key("b"))] {
         let other = WanServer::alone(name, folder.path(), &settings);
         for (from, to) in [(&other, &one), (&one, &other)] {
-            assert!(
-                from.member
-                    .http
-                    .put(&format!("/v1/agent/join/{}?wan=1", to.wan), "")
-                    .text()
-                    .contains("gossip key")
-            );
+            let join = format!("/v1/agent/join/{}?wan=1", to.wan);
+            let refusal = from.member.http.put(&join, "").text();
+            assert!(refusal.contains("gossip key"), "{refusal}");
         }
     }
 }

@@ -66,7 +66,7 @@ fn an_expulsion_survives_in_the_data_directory_and_in_a_snapshot() {
 }
 
 /// Starts the only server of a datacenter. They have no TLS, and 0.3.1 links them although each has
-/// a gossip key of its own.
+/// a gossip key of its own. Such a link needs `insecure`.
 fn start(program: &Path, datacenter: &str, fixture: &Fixture) -> WanServer {
     let has_common_key = fixture.release.is_since("a75944dd");
     let key = if has_common_key { "dc1" } else { datacenter };
@@ -75,6 +75,7 @@ fn start(program: &Path, datacenter: &str, fixture: &Fixture) -> WanServer {
     // A server drops a copy that has not been read for days.
     let mut command = Command::new(program);
     command.envs(fixture.clock());
+    command.env("CALLBOARD_INSECURE", (!has_common_key).to_string());
 
     let port = free_port().to_string();
     let flags = format!("-server -bootstrap -datacenter {datacenter} -serf-wan-port {port}");

@@ -1,20 +1,61 @@
 //! A rolling upgrade of three servers from the released binary to the present one, under load, and
-//! the way back.
+//! the way back. The servers are on a network, and begin without a gossip key.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, has_settled_voters, text, wait_for_leader};
+use callboard_tests::member::{
+    GOSSIP_KEY, LONG, Member, has_settled_voters, text, wait_for_leader,
+};
+use callboard_tests::network::Network;
 use callboard_tests::stop::Stop;
 use callboard_tests::stored::LAST;
 use callboard_tests::{binaries, wait};
+use serde_json::{Value, json};
 
 /// The number of writers.
 const WRITERS: usize = 4;
+
+/// How a server is started.
+#[derive(Clone)]
+struct Step {
+    program: PathBuf,
+    settings: Value,
+    is_insecure: bool,
+}
+
+/// The first step is the cluster of the last release. The others are those of the changelog, after
+/// one way there and back.
+fn steps() -> Vec<Step> {
+    let step = |program: PathBuf, is_insecure, mut settings: Value| {
+        settings["leave_on_terminate"] = false.into();
+        Step {
+            program,
+            settings,
+            is_insecure,
+        }
+    };
+    let present = |is_insecure, settings| step(binaries::control(), is_insecure, settings);
+
+    let released = step(LAST.control(), false, json!({"encrypt": ""}));
+    vec![
+        released.clone(),
+        present(true, json!({"encrypt": ""})),
+        released,
+        present(
+            true,
+            json!({"encrypt": GOSSIP_KEY, "encrypt_verify_incoming": false, "encrypt_verify_outgoing": false}),
+        ),
+        present(
+            true,
+            json!({"encrypt": GOSSIP_KEY, "encrypt_verify_incoming": false}),
+        ),
+        present(false, json!({"encrypt": GOSSIP_KEY})),
+    ]
+}
 
 /// Whether a member reports all three servers as healthy voters.
 fn is_healthy(member: &Member) -> bool {
@@ -24,7 +65,13 @@ fn is_healthy(member: &Member) -> bool {
 }
 
 /// Restarts a server with another program on the same data directory, as a service manager does.
-fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &Path, dir: &Path) {
+fn exchange(
+    servers: &mut [Member],
+    ports: &[[String; 3]],
+    at: usize,
+    step: &Step,
+    place: Place<'_>,
+) {
     servers[at].process.terminate();
     assert!(
         servers[at].process.wait(LONG).success(),
@@ -33,7 +80,7 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
     );
     let name = servers[at].name.clone();
     let ports = ports[at].clone();
-    servers[at] = start(&name, program, dir, &ports);
+    servers[at] = start(&name, step, place, &ports);
     wait::until_true("the server to be healthy again", LONG * 2, || {
         servers.iter().all(is_healthy)
     });
@@ -50,7 +97,10 @@ fn ports(server: &Member) -> [String; 3] {
     ]
 }
 
-fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member {
+/// The network of the servers, and the directory of their files.
+type Place<'a> = (&'a Network, &'a Path);
+
+fn start(name: &str, step: &Step, (network, dir): Place<'_>, ports: &[String; 3]) -> Member {
     let [http, server, gossip] = ports;
     let flags = [
         "-server",
@@ -63,25 +113,28 @@ fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member 
         "-serf-lan-port",
         gossip,
     ];
+    let mut command = network.inside(&step.program);
+    command.env("CALLBOARD_INSECURE", step.is_insecure.to_string());
     Member::at(
-        "127.0.0.1",
-        Command::new(program),
+        &network.far,
+        command,
         name,
         dir,
         &flags,
-        r#"{"leave_on_terminate": false}"#,
+        &step.settings.to_string(),
     )
 }
 
 #[test]
 #[ignore = "needs the last release: cargo verify long upgrade"]
 fn long_servers_are_upgraded_under_load() {
-    let released = LAST.control();
-    let present = binaries::control();
+    let steps = steps();
+    let network = Network::make("upgrade").expect("a namespace can be made");
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let place = (&network, dir.path());
     let free = [0; 3].map(|port: u16| port.to_string());
     let mut servers: Vec<Member> = ["s1", "s2", "s3"]
-        .map(|name| start(name, &released, dir.path(), &free))
+        .map(|name| start(name, &steps[0], place, &free))
         .into();
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
@@ -101,9 +154,9 @@ fn long_servers_are_upgraded_under_load() {
             })
             .collect();
         let running = stop.guard();
-        for program in [&present, &released, &present] {
+        for step in &steps[1..] {
             for at in 0..3 {
-                exchange(&mut servers, &ports, at, program, dir.path());
+                exchange(&mut servers, &ports, at, step, place);
             }
         }
         drop(running);
@@ -122,8 +175,21 @@ fn long_servers_are_upgraded_under_load() {
             "writes of {writer} are lost"
         );
     }
+
+    for [_, port, _] in &ports {
+        let stranger = Http::new(
+            format!("{}:{port}", network.far)
+                .parse()
+                .expect("an address"),
+        );
+        assert!(
+            stranger
+                .request("GET", "/internal/http/v1/kv/?keys", b"")
+                .is_err()
+        );
+    }
     println!(
-        "figure: {} writes during three rolling exchanges of the program, none failed or lost",
+        "figure: {} writes during five rolling restarts, none failed or lost",
         written.iter().sum::<usize>()
     );
 }

@@ -128,7 +128,7 @@ fn only_the_mesh_reaches_the_application(site: &mut Site) {
         "systemctl disable --now callboard-ports; sh h1/services.sh; nft list tables | xargs";
     site.check("h1", undo, "Kept web\ntable inet theirs");
     site.until_shown(OWN, &bypass, "hello");
-    let problem = "warning web-h1 on h1 its own port accepts callers without a certificate…";
+    let problem = "critical web-h1 on h1 its own port accepts callers without a certificate…";
     site.until_shown(OWN, "callboard status -o wide || true", problem);
 
     let as_stranger = "curl -fsS 127.0.0.1:8500/v1/health/conditions";

@@ -58,7 +58,11 @@ fn long_the_usual_ways_to_start_work_and_keep_their_data() {
     engine.check("docker compose stop server", "");
     engine.until_shown(&at("client", "healthcheck || echo $?"), "Not ready: …\n1");
 
-    let of_root = "mkdir data; docker run --rm -v $PWD/data:/consul/data callboard || true";
+    engine.check(
+        "docker run --rm callboard || true",
+        "…CALLBOARD_MANAGEMENT_TOKEN…",
+    );
+    let of_root = "mkdir data; docker run --rm -e CALLBOARD_CLIENT=0.0.0.0 -v $PWD/data:/consul/data callboard || true";
     engine.check(of_root, "hint: the image runs as the user 65532…");
 }
 

@@ -61,7 +61,7 @@ fn without_a_failed_request(engine: &Engine, change: impl FnOnce()) {
 }
 
 const PUBLISHED: &str = r#"services:
-  registry: {image: callboard, ports: ["127.0.0.1:8500:8500"], restart: unless-stopped}
+  registry: {image: callboard, environment: {CALLBOARD_CLIENT: 0.0.0.0}, ports: ["127.0.0.1:8500:8500"], restart: unless-stopped}
   labels:
     image: callboard-sidecar
     command: docker --address ${ADDRESS} --node host --ttl 5m

@@ -58,8 +58,8 @@ fn the_secure_shop_loses_no_order_in_a_restart_and_a_reboot() {
 
 /// The page states these numbers.
 #[test]
-fn the_shop_takes_8_commands_and_the_secure_one_15() {
-    for (title, distinct, typed) in [(PLAIN, 8, 13), (SECURE, 15, 25)] {
+fn the_shop_takes_9_commands_and_the_secure_one_15() {
+    for (title, distinct, typed) in [(PLAIN, 9, 14), (SECURE, 15, 25)] {
         let section = section(PAGE, title).replace("\\\n", "");
         let typed_lines = steps(&section)
             .iter()
@@ -126,6 +126,9 @@ impl Shop {
         // The reader waits a few seconds. Requests that order nothing tell when that is enough.
         let section = section(PAGE, title);
         let (services, first_order) = section.split_once("After a few seconds").unwrap();
+        if title == PLAIN {
+            site.share_gossip_key(&SHOP_HOSTS);
+        }
         site.follow(services);
         let operator = if title == PLAIN { "h1" } else { OWN };
         let instances = "api passing 2 0 0 0\nredis passing 1 0 0 0\nstock passing 2 0 0 0";

@@ -133,6 +133,13 @@ impl Access {
             && self.passes_guard(resource, || name.starts_with(bridge::PRIVATE))
     }
 
+    /// Whether the rights on a resource come from a rule for a prefix, and not for its own name.
+    #[must_use]
+    pub fn is_by_prefix(&self, resource: Resource, name: &str) -> bool {
+        let rights = self.rights.as_ref();
+        rights.is_some_and(|rights| rights.authority.is_by_prefix(resource, name))
+    }
+
     /// Until a stored move has become a row, its keys also need `acl:write`.
     fn passes_guard(&self, resource: Resource, is_guarded: impl FnOnce() -> bool) -> bool {
         !self.has_move_in_keys

@@ -99,15 +99,6 @@ impl Gossip {
         }
     }
 
-    /// States the variables that this node does not read although they matter. A statement is
-    /// short, so it gets the first few, and the log of the node has all.
-    pub async fn announce_unmet_variables(&self, names: &[String]) {
-        let shown = names.iter().take(5);
-        let shown = shown.map(|name| name.chars().filter(char::is_ascii).take(48).collect());
-        self.announce(|stated| stated.unmet_variables = shown.collect())
-            .await;
-    }
-
     /// Sends the statement of this node to the recipients of [`Self::announce`].
     pub(crate) async fn repeat_statement(&self) {
         // An error means that the node is stopping.

@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base64::Engine as _;
@@ -16,7 +17,10 @@ use parking_lot::RwLock;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::rand::{SecureRandom as _, SystemRandom};
+use tokio::time::Instant;
 use tracing::warn;
+
+use super::key_identity::KeyIdentity;
 
 /// The maximum number of keys in a keyring.
 pub(super) const KEYS_MAX: usize = 16;
@@ -61,10 +65,17 @@ pub enum KeyError {
     },
 }
 
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 struct Key {
     id: [u8; ID_LEN],
     secret: Vec<u8>,
+    identity: Arc<KeyIdentity>,
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Key) -> bool {
+        self.secret == other.secret
+    }
 }
 
 impl Key {
@@ -79,7 +90,14 @@ impl Key {
         let hash = ring::digest::digest(&ring::digest::SHA256, &secret);
         let mut id = [0; ID_LEN];
         id.copy_from_slice(&hash.as_ref()[..ID_LEN]);
-        Ok(Key { id, secret })
+
+        let identity = KeyIdentity::derive(u32::from_be_bytes(id), &secret)
+            .expect("any 32 bytes are an Ed25519 key, and ring has TLS 1.3");
+        Ok(Key {
+            id,
+            secret,
+            identity: Arc::new(identity),
+        })
     }
 
     fn text(&self) -> String {
@@ -106,17 +124,23 @@ pub struct KeyringOptions<'a> {
     pub accept_plain: bool,
     /// Whether to send unencrypted messages, while a cluster migrates to encryption.
     pub send_plain: bool,
+    /// Whether connections between nodes may do without the key.
+    pub insecure: bool,
 }
 
-/// The keys of this node. The first one is the primary key, which encrypts.
+/// The keys of this node. The first one is the primary key, which encrypts. The default has none.
+#[derive(Default)]
 pub struct Keyring {
     keys: RwLock<Vec<Key>>,
     file: Option<PathBuf>,
     salt: [u8; SALT_LEN],
     sent: AtomicU64,
     dropped: AtomicU64,
+    /// How often another key has become the primary one.
+    rotations: AtomicU64,
     accept_plain: bool,
     send_plain: bool,
+    insecure: bool,
 }
 
 impl fmt::Debug for Keyring {
@@ -137,6 +161,7 @@ impl Keyring {
             data_dir,
             accept_plain,
             send_plain,
+            insecure,
         } = options;
         let file = data_dir.map(|data_dir| data_dir.join(FILE));
         // Without a configured key, gossip is not encrypted, whatever the file contains.
@@ -193,8 +218,10 @@ impl Keyring {
             salt,
             sent,
             dropped,
+            rotations: AtomicU64::new(0),
             accept_plain,
             send_plain,
+            insecure,
         })
     }
 
@@ -202,6 +229,22 @@ impl Keyring {
     #[must_use]
     pub fn is_encrypting(&self) -> bool {
         !self.keys.read().is_empty()
+    }
+
+    /// Whether a connection between nodes may do without a key, although this node has one.
+    pub(super) fn allows_plain_connections(&self) -> bool {
+        self.insecure || self.accept_plain
+    }
+
+    /// The TLS identities of the keys, that of the primary one first.
+    pub(super) fn identities(&self) -> Vec<Arc<KeyIdentity>> {
+        let keys = self.keys.read();
+        keys.iter().map(|key| key.identity.clone()).collect()
+    }
+
+    /// How often another key has become the primary one.
+    pub(crate) fn rotations(&self) -> u64 {
+        self.rotations.load(Ordering::Relaxed)
     }
 
     /// The number of messages dropped because no key decrypts them.
@@ -354,6 +397,13 @@ impl Keyring {
                 path: path.clone(),
                 source,
             })?;
+        }
+
+        for removed in keys.iter().filter(|key| !changed.contains(key)) {
+            removed.identity.removed_at.get_or_init(Instant::now);
+        }
+        if keys.first() != changed.first() {
+            self.rotations.fetch_add(1, Ordering::Relaxed);
         }
         *keys = changed;
         Ok(())

@@ -15,6 +15,8 @@ mod foreign;
 pub(crate) mod fuzz;
 mod handle;
 pub(crate) mod join;
+mod key_identity;
+mod keyed_connection;
 mod keyring;
 mod keyring_operation;
 mod member_info;

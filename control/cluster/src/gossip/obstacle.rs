@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use callboard_common::tls::{Certificate, Validity};
 
 use super::handle::Gossip;
+use super::keyed_connection::NO_COMMON_KEY;
 use super::member_list::MemberList;
 use super::statement::Statement;
 
@@ -17,7 +18,12 @@ const SAME_CA: &str = "give this node a certificate of the cluster's CA, and tha
 const SET_CLOCK: &str = "synchronize the clock of this host with a time server";
 
 /// Parts of the errors of TLS, each with its cause and its remedy.
-const BY_ERROR: [(&[&str], &str, &str); 6] = [
+const BY_ERROR: [(&[&str], &str, &str); 7] = [
+    (
+        &[NO_COMMON_KEY],
+        "the servers do not accept the gossip key of this node on their port 8300",
+        "compare `callboard keyring -list -local-only` on both; during an upgrade, set insecure",
+    ),
     (
         &["UnknownIssuer", "BadSignature"],
         "this node does not trust the CA of the servers",

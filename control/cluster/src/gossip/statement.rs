@@ -53,8 +53,7 @@ pub struct Statement {
     pub lacks_leader: bool,
     /// A server of another cluster that keeps meeting this server.
     pub foreign_server: Option<ForeignServer>,
-    /// Variables that it does not read, and that ask for settings which it lacks.
-    pub unmet_variables: Vec<String>,
+    // The last release sends a list of texts here, so the next field must follow an empty list.
 }
 
 impl Statement {

@@ -1,5 +1,6 @@
 //! An outgoing connection of a link.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::io::InspectReader;
 
 use super::greeting::{self, GREETING_MAX, Greeting};
+use crate::gossip::Keyring;
 use crate::http2::{Cause, Sender, Settings, whole_body};
 use crate::sockets::{Dialer, Stream};
 use crate::tls::Tls;
@@ -38,13 +40,23 @@ impl Connection {
     pub(super) async fn open(
         dialer: &dyn Dialer,
         tls: Option<&Arc<Tls>>,
+        keyring: &Keyring,
         address: SocketAddr,
     ) -> Result<Self, Cause> {
+        let stream = match tls {
+            Some(_) => dialer.connect(address).await?,
+            None => keyring.connect(dialer, address).await.map_err(|error| {
+                if error.kind() == io::ErrorKind::Other {
+                    format!("{error}; a link needs a common key, or TLS on both sides").into()
+                } else {
+                    Cause::from(error)
+                }
+            })?,
+        };
         let (arrival, received) = watch::channel(());
-        let mut stream: Box<dyn Stream> = Box::new(InspectReader::new(
-            dialer.connect(address).await?,
-            move |_| arrival.send_replace(()),
-        ));
+        let mut stream: Box<dyn Stream> = Box::new(InspectReader::new(stream, move |_| {
+            arrival.send_replace(());
+        }));
 
         let mut certificate = None;
         if let Some(tls) = tls {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,16 @@ impl Record {
 /// The other datacenters by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Directory(BTreeMap<String, Record>);
+
+/// The file of the known datacenters. A server writes it at its first start with links.
+pub const DIRECTORY_FILE: &str = "datacenters.json";
+
+/// Whether the server of a data directory is linked with another datacenter.
+#[must_use]
+pub fn has_stored_links(data_dir: &Path) -> bool {
+    let stored = std::fs::read(data_dir.join(DIRECTORY_FILE)).unwrap_or_default();
+    serde_json::from_slice::<Directory>(&stored).is_ok_and(|known| known.present().next().is_some())
+}
 
 /// Whether a text is the name of a datacenter.
 pub(super) fn is_name(name: &str) -> bool {

@@ -397,17 +397,15 @@ impl Links {
 
     async fn connect(&self, address: SocketAddr) -> Result<(Connection, Greeting), String> {
         let options = &self.0.options;
-        let connection = in_time(
-            address,
-            Connection::open(&*options.dialer, options.tls.as_ref(), address),
-        )
-        .await?;
+        let keyring = self.0.cluster.gossip().keyring();
+        let opening = Connection::open(&*options.dialer, options.tls.as_ref(), keyring, address);
+        let connection = in_time(address, Box::pin(opening)).await?;
         let greeted = async {
             self.exchange(&connection).await.map_err(|error| {
                 if error.is::<hyper::Error>() {
                     format!(
-                        "{error}; a link needs Callboard on both sides, not Consul, and TLS on \
-                     both or neither"
+                        "{error}; a link needs Callboard on both sides, not Consul, TLS on both \
+                         or neither, and without TLS a common gossip key"
                     )
                     .into()
                 } else {

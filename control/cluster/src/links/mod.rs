@@ -14,7 +14,7 @@ mod primary;
 mod serve;
 
 pub use crate::http2::{Body, whole_body};
-pub use directory::WanServer;
+pub use directory::{DIRECTORY_FILE, WanServer, has_stored_links};
 pub use handle::{LinkError, LinkOptions, LinkStatus, Links};
 pub use primary::membership_proof;
 pub use serve::LinkHandler;

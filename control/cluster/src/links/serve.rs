@@ -141,6 +141,12 @@ impl Port {
                 .and_then(<[_]>::first)
                 .cloned();
             stream = Box::new(secured);
+        } else {
+            let keyring = self.links.0.cluster.gossip().keyring();
+            let secured = timeout(QUIET_MAX, keyring.accept(stream)).await?;
+            stream = secured.inspect_err(|error| {
+                self.refusals.log(address, "key", &format!("link: {error}"));
+            })?;
         }
 
         // The channel holds the datacenter of the last accepted greeting, and signals each one.

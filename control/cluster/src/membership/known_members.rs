@@ -28,6 +28,12 @@ pub(crate) fn stored(data_dir: Option<&Path>) -> Vec<SocketAddr> {
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
+/// Whether the node of a data directory has ever seen another member.
+#[must_use]
+pub fn has_known_members(data_dir: &Path) -> bool {
+    !stored(Some(data_dir)).is_empty()
+}
+
 /// Keeps the file current until stopped.
 pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationToken) {
     let mut members = cluster.gossip().subscribe();

@@ -30,7 +30,7 @@ use super::detour::DetourSlot;
 use super::pooled::PooledConnection;
 use super::tls::{RpcTls, connect};
 use super::wire::{AGENT, FOR_LEADER, NO_QUORUM, PARTIES, Parties, TOKEN};
-use crate::gossip::Gossip;
+use crate::gossip::{Gossip, Keyring};
 use crate::http2::{Body, Sender, whole_body};
 use crate::refusals::Refusals;
 use crate::sockets::{Dialer, Stream};
@@ -133,6 +133,10 @@ pub(crate) struct RpcClient {
     idle: Arc<Mutex<Idle>>,
     dialer: Arc<dyn Dialer>,
     tls: Option<RpcTls>,
+    /// Secures the connections if there is no `tls`.
+    keyring: Arc<Keyring>,
+    /// The [`Keyring::rotations`] after which the kept connections were opened.
+    rotations: Arc<AtomicU64>,
     /// The connections of a client agent that carry many requests at a time.
     pub(super) multiplexed: Arc<Mutex<HashMap<SocketAddr, Sender>>>,
     /// The name of this node, if it is a client agent.
@@ -145,13 +149,19 @@ pub(crate) struct RpcClient {
 }
 
 impl RpcClient {
-    pub(crate) fn new(dialer: Arc<dyn Dialer>, tls: Option<RpcTls>) -> RpcClient {
+    pub(crate) fn new(
+        dialer: Arc<dyn Dialer>,
+        tls: Option<RpcTls>,
+        keyring: Arc<Keyring>,
+    ) -> RpcClient {
         RpcClient {
             addresses: PeerAddresses::default(),
             detour: DetourSlot::default(),
             dialer,
             idle: Arc::default(),
             tls,
+            keyring,
+            rotations: Arc::default(),
             multiplexed: Arc::default(),
             agent: None,
             leadership: Arc::default(),
@@ -358,6 +368,7 @@ impl RpcClient {
         timeout: Duration,
     ) -> Result<Response<Bytes>, RpcError> {
         let deadline = Instant::now() + timeout;
+        self.follow_key_rotation();
         let reused = self.idle.lock().get_mut(&(to, lane)).and_then(Vec::pop);
         if let Some(connection) = reused {
             match self
@@ -398,7 +409,7 @@ impl RpcClient {
         self.name_agent(&mut request);
 
         // The connection has no task of its own, so it is driven while the response is awaited.
-        let PooledConnection { sender, socket } = &mut connection;
+        let PooledConnection { sender, socket, .. } = &mut connection;
         let exchange = socket.during(async {
             let response = sender
                 .try_send_request(request)
@@ -426,7 +437,7 @@ impl RpcClient {
             Err(_) => return Err(no_response("timed out".to_owned())),
         };
 
-        if is_open {
+        if is_open && connection.rotations == self.keyring.rotations() {
             let mut idle = self.idle.lock();
             let connections = idle.entry((to, lane)).or_default();
             if connections.len() < IDLE_MAX {
@@ -447,6 +458,15 @@ impl RpcClient {
         self.idle.lock().retain(|(address, _), _| *address != to);
     }
 
+    /// Gives up the connections of a former primary key, whose removal would fail their requests.
+    pub(super) fn follow_key_rotation(&self) {
+        let rotations = self.keyring.rotations();
+        if self.rotations.swap(rotations, Ordering::Relaxed) != rotations {
+            self.idle.lock().clear();
+            self.multiplexed.lock().clear();
+        }
+    }
+
     /// Opens a connection.
     pub(super) async fn stream(
         &self,
@@ -456,10 +476,13 @@ impl RpcClient {
     ) -> Result<Box<dyn Stream>, RpcError> {
         let not_sent = |reason: String| RpcError::NotSent { to, reason };
         let deadline = deadline.min(Instant::now() + CONNECT_MAX);
-        let connecting = async {
-            let stream = self.dialer.connect(to).await?;
-            connect(self.tls.as_ref(), stream, lane.is_to_agent()).await
-        };
+        // Boxed, because a handshake is large and most requests need none.
+        let connecting = Box::pin(async {
+            match &self.tls {
+                Some(tls) => connect(tls, self.dialer.connect(to).await?, lane.is_to_agent()).await,
+                None => self.keyring.connect(&*self.dialer, to).await,
+            }
+        });
         match tokio::time::timeout_at(deadline, connecting).await {
             Ok(stream) => stream.map_err(|error| not_sent(error.to_string())),
             Err(_) => Err(not_sent("timed out".to_owned())),
@@ -472,9 +495,14 @@ impl RpcClient {
         lane: Lane,
         deadline: Instant,
     ) -> Result<PooledConnection, RpcError> {
+        let rotations = self.keyring.rotations();
         let stream = self.stream(to, lane, deadline).await?;
         PooledConnection::over(stream, to)
             .await
+            .map(|connection| PooledConnection {
+                rotations,
+                ..connection
+            })
             .map_err(|error| RpcError::NotSent {
                 to,
                 reason: error.to_string(),

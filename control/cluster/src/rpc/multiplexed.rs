@@ -85,6 +85,7 @@ impl RpcClient {
                 .filter(|connection| !connection.closed.is_cancelled())
                 .cloned()
         };
+        self.follow_key_rotation();
         if let Some(connection) = open(&self.multiplexed.lock()) {
             return Ok(connection);
         }

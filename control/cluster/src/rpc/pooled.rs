@@ -20,6 +20,8 @@ type Connection = http1::Connection<TokioIo<Box<dyn Stream>>, Body>;
 pub(super) struct PooledConnection {
     pub(super) sender: SendRequest<Body>,
     pub(super) socket: Socket,
+    /// How often the gossip key had been rotated when it was opened.
+    pub(super) rotations: u64,
 }
 
 /// The part of a connection that reads and writes.
@@ -41,6 +43,7 @@ impl PooledConnection {
                 to,
                 connection: Some(Box::pin(connection)),
             },
+            rotations: 0,
         })
     }
 }
@@ -90,6 +93,7 @@ mod tests {
         let PooledConnection {
             mut sender,
             mut socket,
+            ..
         } = PooledConnection::over(Box::new(ours), to).await.unwrap();
         let mut send = async || {
             let exchange = async {

@@ -2,7 +2,7 @@
 //!
 //! It is all or nothing: a node with a certificate refuses connections without TLS, so a host
 //! without one cannot write to the Raft log. [`Tls`] decides which certificates are presented and
-//! required.
+//! required. A node without a certificate uses its gossip keys instead.
 //!
 //! With `auto_encrypt`, a client agent states by ALPN that it asks for a certificate or has an
 //! issued one. Such a connection is never that of a server, and the roots of the mesh count for no
@@ -18,6 +18,7 @@ use rustls::server::Acceptor;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::caller::Role;
+use crate::gossip::Keyring;
 use crate::rpc::certificate_issuer::CertificateIssuer;
 use crate::sockets::Stream;
 use crate::tls::Tls;
@@ -81,17 +82,21 @@ impl RpcTls {
     }
 }
 
-/// The server side of a handshake, if TLS is enabled, and what the caller may ask for.
+/// The server side of a handshake, and what the caller may ask for.
 pub(crate) async fn accept(
     tls: Option<&RpcTls>,
+    keyring: &Keyring,
     issuer: Option<&dyn CertificateIssuer>,
     stream: Box<dyn Stream>,
 ) -> io::Result<(Box<dyn Stream>, Admission)> {
-    let Some(tls) = tls else {
-        return Ok((stream, Admission::As(Role::Server)));
+    let accepting = async {
+        match tls {
+            Some(tls) => handshake(tls, issuer, stream).await,
+            // All nodes have the same keys, so a key does not tell an agent from a server.
+            None => Ok((keyring.accept(stream).await?, Admission::As(Role::Server))),
+        }
     };
-    let accepted =
-        tokio::time::timeout(HANDSHAKE_MAX, Box::pin(handshake(tls, issuer, stream))).await;
+    let accepted = tokio::time::timeout(HANDSHAKE_MAX, Box::pin(accepting)).await;
     accepted.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
@@ -153,22 +158,17 @@ async fn handshake(
     }
 }
 
-/// The client side of a handshake, if TLS is enabled. The caller limits the time. The certificate
-/// of a client agent has another name than those of servers.
+/// The client side of a handshake. The caller limits the time. The certificate of a client agent
+/// has another name than those of servers.
 pub(super) async fn connect(
-    tls: Option<&RpcTls>,
-    stream: Box<dyn Stream>,
-    to_agent: bool,
-) -> io::Result<Box<dyn Stream>> {
-    let Some(RpcTls {
+    RpcTls {
         tls,
         name,
         protocol,
-    }) = tls
-    else {
-        return Ok(stream);
-    };
-
+    }: &RpcTls,
+    stream: Box<dyn Stream>,
+    to_agent: bool,
+) -> io::Result<Box<dyn Stream>> {
     let mut config = if to_agent {
         tls.config_for_agents()
     } else {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use callboard_consensus::{Raft, Rpc, WithoutLease};
+use callboard_proto::browser::is_browser;
 use callboard_registry::Command;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
@@ -61,6 +62,13 @@ pub(super) async fn handle(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
+
+    // On loopback the port needs no secret, and a web page could send requests to it.
+    if is_browser(request.headers()) {
+        let mut response = Response::new(Either::Left(Full::from("this port is for nodes")));
+        *response.status_mut() = StatusCode::FORBIDDEN;
+        return response;
+    }
 
     // A client agent names the log index that it has shown to its clients, and must not get an
     // older state.

@@ -136,7 +136,9 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers, general_ru
 
                 // Thousands of client agents may begin a TLS handshake at the same moment. They get
                 // the general runtime, so that they do not delay Raft.
-                let runtime = if service.tls.is_some() && purpose != Purpose::FromServer {
+                let has_tls =
+                    service.tls.is_some() || service.cluster.gossip().keyring().is_encrypting();
+                let runtime = if has_tls && purpose != Purpose::FromServer {
                     &service.general_runtime
                 } else {
                     &service.consensus_runtime
@@ -174,7 +176,8 @@ fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
 async fn open(service: Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr, limits: Limits) {
     let tls = service.tls.as_ref();
     let issuer = service.handlers.issuer.as_deref();
-    let (stream, admitted) = match accept(tls, issuer, stream).await {
+    let keyring = service.cluster.gossip().keyring();
+    let (stream, admitted) = match accept(tls, keyring, issuer, stream).await {
         Ok(accepted) => accepted,
         // The caller closed the connection without sending anything, as port scans and health
         // checks of load balancers do.

@@ -119,7 +119,11 @@ async fn an_entry_of_a_newer_release_stops_the_node_with_the_name_of_the_release
 async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
     let (cluster, rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
     rpc.serve(RpcHandlers::default());
-    let client = RpcClient::new(std::sync::Arc::new(crate::sockets::TcpDialer), None);
+    let client = RpcClient::new(
+        std::sync::Arc::new(crate::sockets::TcpDialer),
+        None,
+        std::sync::Arc::default(),
+    );
     let address = cluster.local_member().rpc;
     let valid = log_entry::encode(&[set("a")]).unwrap();
     let cut = valid[..valid.len() - 1].to_vec();

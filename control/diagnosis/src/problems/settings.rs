@@ -1,11 +1,10 @@
 //! Judges settings that are accepted, but do not do what their author has meant: protocols in
-//! config entries, and the variables of nodes.
+//! config entries.
 
 use callboard_common::entry_protocols::{KINDS, unknown_protocols};
 use callboard_common::target::Target;
 use callboard_proto::config_entry::ConfigEntry;
 
-use super::member::{ALIVE, Member};
 use super::problem::{Kind, Severity};
 use super::read_result::{ReadResult, Source};
 use super::report::Report;
@@ -20,11 +19,7 @@ pub(super) async fn read<S: Source>(
     futures_util::future::try_join_all(lists).await
 }
 
-pub(super) fn judge(
-    report: &mut Report,
-    entries: &[ReadResult<Vec<ConfigEntry>>],
-    members: &ReadResult<Vec<Member>>,
-) {
+pub(super) fn judge(report: &mut Report, entries: &[ReadResult<Vec<ConfigEntry>>]) {
     for list in entries {
         match list {
             ReadResult::Seen { value, .. } => value.iter().for_each(|it| judge_entry(report, it)),
@@ -34,22 +29,6 @@ pub(super) fn judge(
                 report.unreadable(Severity::Warning, "config entries", reason);
             }
         }
-    }
-
-    let members = members.value().into_iter().flatten();
-    for member in members.filter(|member| member.status == ALIVE) {
-        let Some(names) = member.tags.get("unmet_variables") else {
-            continue;
-        };
-        let text = format!(
-            "lacks the cluster, encryption or access control that these variables ask for, because \
-             it does not read them: {}",
-            names.replace(',', ", ")
-        );
-        let remedy = "use flags or CONSUL_LOCAL_CONFIG instead; the start of its log names them";
-        report
-            .add(WARNING, format!("node {}", member.name), text, remedy)
-            .on_node(&member.name);
     }
 }
 
