@@ -51,7 +51,6 @@ mod serve;
 
 pub use api::{Api, Parts, ReadLocally, Reload};
 pub use audit_log::AuditLog;
-pub use guard::browser::HostNames;
 pub use guard::limits::{HttpLimits, Rate, RateMode};
 pub use handlers::release::advance_releases;
 pub use handlers::status::why_not_ready;

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::api::intention::IntentionCheck;
+use callboard_proto::config_entry::EntryKind;
+use callboard_proto::intention::ANY;
 use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{ClientFlags, Target};
+use crate::enforcement;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
 use crate::input::{file_text, parse_json};
@@ -249,6 +252,10 @@ async fn put(create: Create) -> CommandResult {
         };
         api.send(&doing, method, target, body.to_string()).await?;
         print_line(format!("Created: {}", row.line()))?;
+        if row.action != "allow" {
+            let kind = EntryKind::ServiceIntentions.as_str();
+            enforcement::warn(&api, kind, &row.destination_name).await;
+        }
     }
     Ok(0)
 }
@@ -257,13 +264,31 @@ async fn check(pair: Pair) -> CommandResult {
     let target = Target::new("/v1/connect/intentions/check")
         .parameter("source", &pair.source)
         .parameter("destination", &pair.destination);
-    let IntentionCheck { allowed } = pair
-        .client
-        .api()?
-        .json("Error checking the connection", target)
-        .await?;
-    print_line(if allowed { "Allowed" } else { "Denied" })?;
-    Ok(if allowed { 0 } else { DENIED })
+    let api = pair.client.api()?;
+    let IntentionCheck { allowed } = api.json("Error checking the connection", target).await?;
+    if allowed {
+        print_line("Allowed")?;
+        return Ok(0);
+    }
+
+    let rows = enforcement::read(&api, &pair.destination).await?;
+    let Some((row, opening)) = rows.iter().find_map(|row| Some((row, row.opening()?))) else {
+        print_line("Denied")?;
+        return Ok(DENIED);
+    };
+
+    // Callers obey an intention, but leave the default policy to the mesh.
+    let names_source = |caller: &String| caller == ANY || caller.eq_ignore_ascii_case(&pair.source);
+    if !row.restricted_callers.iter().any(names_source) {
+        let text =
+            format!("the call gets through: only the default policy forbids it, and {opening}");
+        let hint = "run the service with --mesh in strict mode, or create an intention with -deny";
+        return Err(Failure::new(Kind::Failed, text).hint(hint));
+    }
+    print_line(format!(
+        "Denied only for callers with the SDK or a sidecar, because {opening}"
+    ))?;
+    Ok(DENIED)
 }
 
 async fn get(pair: Pair) -> CommandResult {

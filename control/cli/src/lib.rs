@@ -40,6 +40,7 @@ mod datacenter;
 mod debug;
 mod definition_file;
 mod doctor;
+mod enforcement;
 mod envoy;
 mod envoy_tls;
 mod error;

@@ -258,8 +258,8 @@ impl Course<'_> {
     fn fail_for_harm(&self, harm: &Harm, percent: u8) -> Next {
         let (cause, changed) = match harm.name.symptom {
             Symptom::Failing | Symptom::Hanging => (Cause::Errors, None),
-            Symptom::Rejected => (Cause::Route, harm.name.route.clone()),
-            Symptom::Slow => (Cause::Latency, harm.name.route.clone()),
+            Symptom::Rejected => (Cause::Route, harm.own_route().cloned()),
+            Symptom::Slow => (Cause::Latency, harm.own_route().cloned()),
         };
         let fault = Fault {
             cause,

@@ -247,6 +247,8 @@ fn log(release: &Release) {
         reason,
         ..
     } = release;
+    // A token that may read the log need not be one of this service.
+    let reason = callboard_proto::conceal::routes(reason);
     if !release.in_effect {
         info!(%service, id, %state, "a release no longer steers calls");
     } else if matches!(state, ReleaseState::Aborted | ReleaseState::Held) {

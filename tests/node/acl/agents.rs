@@ -106,7 +106,7 @@ fn an_agent_stores_no_secret_of_the_registry() {
 fn services_of_configuration_files_are_registered_with_their_own_tokens() {
     let token = |n: u8| format!("{n:08}-0000-0000-0000-000000000000");
     let own = json!({
-        "acl": {"enabled": true, "tokens": {"config_file_service_registration": token(2)}},
+        "acl": {"enabled": true, "default_policy": "deny", "tokens": {"config_file_service_registration": token(2)}},
         "services": [
             {"name": "web", "token": token(1)},
             {"name": "db"},

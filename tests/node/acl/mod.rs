@@ -5,6 +5,7 @@
 //! write makes others do. `leaks` checks that blocking queries, cached responses and DNS show no
 //! hidden rows, `repeated` that responses which the node keeps do not. `tokens` covers the life
 //! cycle of tokens, `lists` the `filter` parameter, `logins` those that depend on another server.
+//! `secrets` searches every route for secrets that it has planted.
 //! `world` starts the nodes, registers test data and creates the tokens.
 
 mod agents;
@@ -15,5 +16,6 @@ mod logins;
 mod matrix;
 mod repeated;
 mod rows;
+mod secrets;
 mod tokens;
 mod world;

@@ -7,6 +7,7 @@ import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useEffect, useId, useState } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
+import { Gaps, isOpen, useEnforcement } from "../parts/enforcement.js";
 import { Code, Empty, Filter, Heading, IfReadable, Show } from "../parts/page.js";
 import { StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
@@ -67,6 +68,7 @@ export default function Intentions() {
   ];
   return html`<${Heading} title="Intentions"><${Create} /><//>
     <div class="stack">
+      <${Gaps} service="*" />
       <${Show} data=${data} what="the intentions">
         ${(/** @type {Intention[]} */ intentions) => {
           if (!intentions.length) {
@@ -171,6 +173,8 @@ function Test() {
   const [destination, setDestination] = useState("");
   const [answer, setAnswer] = useState(/** @type {boolean | string | null} */ (null));
   const { value: intentions } = useData("/v1/connect/intentions", TOPICS);
+  const getsThrough = useEnforcement(answer === false ? destination : null).some(isOpen);
+  const verdict = answer ? "Yes, it may" : getsThrough ? "No, but the service does not enforce it" : "No, it may not";
   useEffect(() => {
     setAnswer(null);
     if (!source || !destination) return;
@@ -192,7 +196,7 @@ function Test() {
       <${Service} label="Caller" value=${source} change=${setSource} />
       <${Service} label="Service" value=${destination} change=${setDestination} />
       <output class="answer" aria-live="polite">
-        ${typeof answer === "boolean" ? html`<${StatusBadge} status=${answer ? "passing" : "critical"}>${answer ? "Yes, it may" : "No, it may not"}<//>` : answer}
+        ${typeof answer === "boolean" ? html`<${StatusBadge} status=${answer ? "passing" : "critical"}>${verdict}<//>` : answer}
       </output>
     </div>
   </section>`;

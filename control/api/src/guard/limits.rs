@@ -7,12 +7,11 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use callboard::internal::TokenBucket;
+use callboard_proto::browser::HostNames;
 use callboard_proto::index::{WAIT_DEFAULT, WAIT_MAX, wait_within};
 use http::{HeaderName, HeaderValue, StatusCode};
 use ipnet::IpNet;
 use parking_lot::Mutex;
-
-use crate::guard::browser::HostNames;
 
 /// The longest wait of a blocking query, and the longest silence of a change stream, at a server
 /// that is cut off. Each response lets the client try another server.

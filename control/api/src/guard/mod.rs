@@ -1,6 +1,5 @@
 //! Checks of a request that need no state of the registry.
 
-pub(crate) mod browser;
 pub(crate) mod input;
 pub(crate) mod limits;
 pub(crate) mod pattern_budget;

@@ -1,7 +1,9 @@
 //! `/v1/acme…`: the account, the certificates and the orders that the edges of one name share.
 //!
-//! The state has private keys, so reading it needs the right to be that edge: `service:write`.
+//! The state has private keys, so reading and replacing it need the right to be that edge:
+//! `service:write` by its own name. A rule for a prefix, as deployment tools have, is not enough.
 
+use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acme::{AcmeState, StoredAcme};
 use callboard_proto::api::query::{Consistency, ReadOptions};
@@ -61,7 +63,10 @@ fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name = edge.clone();
     let topics = vec![Topic::Acme(edge.clone())];
 
-    let query = Query::new(topics, move |registry, _, pretty| {
+    let query = Query::new(topics, move |registry, access, pretty| {
+        if let Err(reason) = require_own_rule(access, &name) {
+            return Answer::text(StatusCode::FORBIDDEN, reason);
+        }
         match stored(registry, &name) {
             Ok(stored) => Answer::Json(encode(&stored, pretty)),
             Err(failure) => Answer::text(StatusCode::INTERNAL_SERVER_ERROR, failure.to_string()),
@@ -74,6 +79,7 @@ fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 
 async fn replace(call: &mut Call<'_>) -> Result<Response, Failure> {
     let edge = writable_edge(call)?;
+    require_own_rule(&call.access()?, &edge).map_err(Failure::Forbidden)?;
     let cas = call.index_parameter("cas")?.unwrap_or(Index::ZERO);
 
     // The messages of serde quote the body, which has keys.
@@ -151,4 +157,16 @@ fn writable_edge(call: &Call<'_>) -> Result<Text, Failure> {
     let edge = edge_name(call)?;
     call.permit(Resource::Service, &edge, Level::Write)?;
     Ok(edge)
+}
+
+/// A token that manages access control could give itself that rule.
+fn require_own_rule(access: &Access, edge: &str) -> Result<(), String> {
+    if access.is_by_prefix(Resource::Service, edge) && !access.may(Resource::Acl, "", Level::Write)
+    {
+        return Err(format!(
+            "Permission denied: the keys of an edge need a rule for its own name, such as the \
+             service identity {edge:?}; service_prefix is not enough"
+        ));
+    }
+    Ok(())
 }

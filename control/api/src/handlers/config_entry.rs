@@ -101,8 +101,7 @@ pub(super) async fn write(
 
 /// Checks that the caller may write an entry.
 pub(super) fn permit_write(access: &Access, entry: &ConfigEntry) -> Result<(), Denial> {
-    let (resource, guard) = guard(entry.kind(), entry.name());
-    access.permit(resource, guard, Level::Write)?;
+    permit_change(access, entry.kind(), entry.name())?;
 
     // Callers of the service are sent there, with their own permissions.
     for service in entry.destinations() {
@@ -128,8 +127,7 @@ fn missing_defaults(
     let implied = implied_defaults(&registry, entry);
     let access = call.access()?;
     for defaults in &implied {
-        let (resource, guard) = guard(defaults.kind(), defaults.name());
-        access.permit(resource, guard, Level::Write)?;
+        permit_change(&access, defaults.kind(), defaults.name())?;
     }
     Ok(implied)
 }
@@ -246,8 +244,7 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
         ));
     }
     let kind = parse(kind)?;
-    let (resource, guard) = guard(kind, name);
-    call.permit(resource, guard, Level::Write)?;
+    permit_change(&call.access()?, kind, name)?;
 
     let cas = call.index_parameter("cas")?;
     let is_met = remove(call, kind, name, cas).await?;
@@ -258,8 +255,24 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     })
 }
 
+/// Checks that the caller may write or delete the entry of a kind and name.
+///
+/// `service:write` is also the right to be that service, with its certificates. So the right to
+/// write both the mesh and the intentions of a service is enough for its routing rules.
+pub(super) fn permit_change(access: &Access, kind: EntryKind, name: &str) -> Result<(), Denial> {
+    let (resource, guarded) = guard(kind, name);
+    let manages_rules = resource == Resource::Service
+        && access.may(Resource::Mesh, "", Level::Write)
+        && access.may(Resource::Intention, name, Level::Write)
+        && access.may(Resource::Service, name, Level::Read);
+    if manages_rules {
+        return Ok(());
+    }
+    access.permit(resource, guarded, Level::Write)
+}
+
 /// The resource that needs write permission for an entry.
-pub(super) fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
+fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
     match kind {
         EntryKind::ServiceDefaults
         | EntryKind::ServiceResolver
@@ -282,15 +295,25 @@ pub(super) fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
     }
 }
 
-/// The resource that needs read permission for an entry; `None` for entries that every proxy needs.
-pub(super) fn reading(kind: EntryKind, name: &str) -> Option<(Resource, &str)> {
+/// The permission to read an entry; `None` for entries that every proxy needs.
+pub(super) fn reading(kind: EntryKind, name: &str) -> Option<(Resource, &str, Level)> {
     match kind {
         EntryKind::ProxyDefaults | EntryKind::Mesh => None,
         EntryKind::IngressGateway | EntryKind::TerminatingGateway => {
-            Some((Resource::Service, name))
+            Some((Resource::Service, name, Level::Read))
         }
-        kind => Some(guard(kind, name)),
+        // It has a private key.
+        EntryKind::InlineCertificate => Some((Resource::Mesh, "", Level::Write)),
+        kind => {
+            let (resource, name) = guard(kind, name);
+            Some((resource, name, Level::Read))
+        }
     }
+}
+
+/// Returns whether the caller may read an entry.
+pub(super) fn may_read(access: &Access, kind: EntryKind, name: &str) -> bool {
+    reading(kind, name).is_none_or(|(resource, name, level)| access.allows(resource, name, level))
 }
 
 fn show(row: &ConfigRow) -> ConfigShown {
@@ -309,9 +332,8 @@ fn all(kind: EntryKind, options: &ReadOptions, with_releases: bool) -> Result<Qu
         } else {
             registry.configs(kind).cloned().collect()
         };
-        let may_read = |(resource, name)| access.allows(resource, name, Level::Read);
         rows.iter()
-            .filter(|row| reading(kind, row.entry.name()).is_none_or(may_read))
+            .filter(|row| may_read(access, kind, row.entry.name()))
             .map(show)
             .filter(|row| filter.matches(&Document::of(row)))
             .collect::<Vec<_>>()
@@ -331,7 +353,7 @@ fn one(kind: EntryKind, name: &str) -> Query {
     )
     .indexed(move |registry| Some(registry.config(kind, &indexed)?.modified));
     match reading(kind, name) {
-        Some((resource, name)) => query.needs(resource, name, Level::Read),
+        Some((resource, name, level)) => query.needs(resource, name, level),
         None => query,
     }
 }

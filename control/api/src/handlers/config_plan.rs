@@ -11,13 +11,14 @@ use callboard_common::responses::config_plan::{
     ConfigObstacle, ConfigPlan, ConfigStep, WANTED_BYTES_MAX,
 };
 use callboard_node::catalog::entry_order::kind_order;
-use callboard_proto::acl::Level;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_proto::hcl::check_json_size;
 use callboard_proto::text::clip;
 use callboard_registry::{ChangedTopics, Command, ConfigRow, Outcome, Registry};
 
-use super::config_entry::{check_change, guard, permit_write, reading, set_command, validate};
+use super::config_entry::{
+    check_change, may_read, permit_change, permit_write, reading, set_command, validate,
+};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode};
 use crate::route::schema::*;
@@ -62,8 +63,8 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
         let refused = |reason| Failure::BadRequest(format!("Entry {position}: {reason}"));
         let entry = ConfigEntry::decode(value.to_string().as_bytes())
             .map_err(|error| refused(error.to_string()))?;
-        if let Some((resource, name)) = reading(entry.kind(), entry.name()) {
-            access.permit(resource, name, Level::Read)?;
+        if let Some((resource, name, level)) = reading(entry.kind(), entry.name()) {
+            access.permit(resource, name, level)?;
         }
         if !listed.insert(key(&entry)) {
             return Err(refused(
@@ -79,10 +80,6 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
 
     let mut kept = Vec::new();
     for row in readable(&registry, access).filter(|row| !listed.contains(&key(&row.entry))) {
-        // A private key does not belong in the files, so its absence says nothing.
-        if row.entry.kind() == EntryKind::InlineCertificate {
-            continue;
-        }
         if call.is_on("prune") {
             changes.push(Change::Delete(row));
         } else {
@@ -122,11 +119,12 @@ fn key(entry: &ConfigEntry) -> (EntryKind, String) {
 }
 
 fn readable<'a>(registry: &'a Registry, access: &'a Access) -> impl Iterator<Item = &'a ConfigRow> {
-    let may_read = |(resource, name)| access.allows(resource, name, Level::Read);
+    // A private key does not belong in the files, so the absence of a certificate says nothing.
     let rows = EntryKind::ALL
         .into_iter()
+        .filter(|kind| *kind != EntryKind::InlineCertificate)
         .flat_map(|kind| registry.configs(kind));
-    rows.filter(move |row| reading(row.entry.kind(), row.entry.name()).is_none_or(may_read))
+    rows.filter(move |row| may_read(access, row.entry.kind(), row.entry.name()))
 }
 
 /// Tries refused changes again as long as others succeed. Those that remain come last.
@@ -204,10 +202,7 @@ impl Change<'_> {
     fn permit(&self, access: &Access) -> Result<(), Denial> {
         match self {
             Change::Write(entry, _) => permit_write(access, entry),
-            Change::Delete(row) => {
-                let (resource, name) = guard(row.entry.kind(), row.entry.name());
-                access.permit(resource, name, Level::Write)
-            }
+            Change::Delete(row) => permit_change(access, row.entry.kind(), row.entry.name()),
         }
     }
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use callboard_cluster::acl::Access;
+use callboard_cluster::acl::{Access, of_check};
 use callboard_diagnosis::problems::CheckCondition;
 use callboard_node::catalog::{instance_checks, service_entry, watched_entry};
 use callboard_node::problems::check_conditions;
+use callboard_proto::acl::Level;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
 use callboard_proto::api::watched_entry::WatchedEntry;
@@ -85,8 +86,8 @@ impl ServiceHealth {
     fn visit(
         &self,
         registry: &Registry,
-        node: &Arc<Node>,
-        instance: &Arc<InstanceRow>,
+        access: &Access,
+        (node, instance): (&Arc<Node>, &Arc<InstanceRow>),
         see: &mut SeeRow<'_>,
     ) {
         let checks = instance_checks(registry, node, instance).map(|check| check.modified.0);
@@ -102,7 +103,7 @@ impl ServiceHealth {
             &[node.name.as_str(), instance.id.as_str()],
             version,
             &|| {
-                self.show(registry, node, instance, |_| {})
+                self.show(registry, access, (node, instance), |_| {})
                     .map(|entry| encode(&entry, false))
             },
         );
@@ -120,11 +121,15 @@ impl ServiceHealth {
     fn show(
         &self,
         registry: &Registry,
-        node: &Arc<Node>,
-        instance: &Arc<InstanceRow>,
+        access: &Access,
+        (node, instance): (&Arc<Node>, &Arc<InstanceRow>),
         merge: impl FnOnce(&mut ServiceEntry),
     ) -> Option<WatchedEntry> {
         let mut entry = service_entry(registry, node, instance, &self.selection.datacenter);
+        let checks = instance_checks(registry, node, instance);
+        for (shown, check) in entry.checks.iter_mut().zip(checks) {
+            reveal_to_writer(shown, check, access);
+        }
         merge(&mut entry);
         entry.service.slot = self.slot(registry, node, instance);
         let entry = if self.is_watched {
@@ -161,7 +166,7 @@ impl ServiceHealth {
         let Some(index) = since else {
             wanted
                 .rows(registry, access)
-                .for_each(|(node, instance)| self.visit(registry, node, instance, see));
+                .for_each(|row| self.visit(registry, access, row, see));
             return true;
         };
 
@@ -183,7 +188,7 @@ impl ServiceHealth {
                 .zip(instance)
                 .filter(|(node, instance)| wanted.selects(access, node, instance))
             {
-                Some((node, instance)) => self.visit(registry, node, instance, see),
+                Some(row) => self.visit(registry, access, row, see),
                 // A row without an encoding has left the response.
                 None => see(&[name.as_str(), id.as_str()], 0, &|| None),
             }
@@ -208,7 +213,7 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
             .selection
             .rows(registry, access)
             .filter_map(|(node, instance)| {
-                health.show(registry, node, instance, |entry| {
+                health.show(registry, access, (node, instance), |entry| {
                     merger.merge(&instance.kind, &mut entry.service.proxy);
                 })
             });
@@ -220,6 +225,22 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
     });
     Ok(query
         .with_rows(move |registry, access, since, see| for_rows.rows(registry, access, since, see)))
+}
+
+/// A check as a caller may see it.
+pub(super) fn shown_check(check: &Check, access: &Access) -> HealthCheck {
+    let mut shown = HealthCheck::of(check);
+    reveal_to_writer(&mut shown, check, access);
+    shown
+}
+
+/// A definition may have a password or a token. A program that runs the check needs them, and may
+/// write the check.
+fn reveal_to_writer(shown: &mut HealthCheck, check: &Check, access: &Access) {
+    let (resource, name) = of_check(check);
+    if !check.shown_definition.is_empty() && access.may(resource, name, Level::Write) {
+        shown.reveal(check);
+    }
 }
 
 /// A list of checks.
@@ -237,8 +258,8 @@ enum Which {
 }
 
 impl CheckList {
-    fn show(&self, check: &Check) -> Option<HealthCheck> {
-        Some(HealthCheck::of(check)).filter(|check| self.filter.matches(check))
+    fn show(&self, check: &Check, access: &Access) -> Option<HealthCheck> {
+        Some(shown_check(check, access)).filter(|check| self.filter.matches(check))
     }
 
     /// The checks that the query and the caller's permissions select.
@@ -300,7 +321,7 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
     let query = Query::json(topics, move |registry, access| {
         let mut checks: Vec<_> = list
             .selected(registry, access)
-            .filter_map(|check| list.show(check))
+            .filter_map(|check| list.show(check, access))
             .collect();
         sort_near(registry, &list.options, &mut checks, |check| &check.node);
         checks
@@ -316,7 +337,7 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
             return false;
         }
         for check in stream_list.selected(registry, access) {
-            let encoded = || Some(encode(&stream_list.show(check)?, false));
+            let encoded = || Some(encode(&stream_list.show(check, access)?, false));
             see(
                 &[check.node.as_str(), check.id.as_str()],
                 check.modified.0,

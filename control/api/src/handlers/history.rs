@@ -1,7 +1,7 @@
 //! `/v1/history/…`: lists, restores and purges versions of keys and config entries.
 //!
 //! A rollback is an ordinary conditional write of an old value, with the permissions and checks of
-//! one.
+//! one. A token that may only read sees who changed what and when, but no old value.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,8 +160,13 @@ fn read_versions(
         ..shown(subject, version, Some(version.index) == newest)
     };
 
+    // An old value may be a secret that was removed before this token could read it.
+    let writer = permitted(call, Level::Write);
     if let Some(wanted) = call.index_parameter("version")? {
         let version = find(subject, &versions, Some(wanted))?;
+        if Some(version.index) != newest {
+            writer?;
+        }
         return Ok(json(&with_value(show(version), version), call.pretty()));
     }
 
@@ -169,7 +174,10 @@ fn read_versions(
     let mut listed = Vec::new();
     let mut before = None;
     for version in &versions {
-        listed.push(with_change(show(version), subject, version, before));
+        listed.push(match writer {
+            Ok(_) => with_change(show(version), subject, version, before),
+            Err(_) => show(version),
+        });
         before = Some(&**version);
     }
     listed.reverse();
@@ -488,12 +496,9 @@ fn permitted(call: &Call<'_>, level: Level) -> Result<Subject, Failure> {
         ));
     }
     let kind = parse_kind(kind)?;
-    let guard = if level == Level::Read {
-        config_entry::reading(kind, name)
-    } else {
-        Some(config_entry::guard(kind, name))
-    };
-    if let Some((resource, name)) = guard {
+    if level == Level::Write {
+        config_entry::permit_change(&call.access()?, kind, name)?;
+    } else if let Some((resource, name, level)) = config_entry::reading(kind, name) {
         call.permit(resource, name, level)?;
     }
     Ok(Subject::config(kind, name))
@@ -530,9 +535,8 @@ fn listed_prefix(call: &Call<'_>, access: &Access) -> Result<Subject, Failure> {
 }
 
 fn may_read(access: &Access, subject: &Subject) -> bool {
-    let guard = match subject.entry() {
-        Some((kind, name)) => config_entry::reading(kind, name),
-        None => Some((Resource::Key, &**subject.name())),
-    };
-    guard.is_none_or(|(resource, name)| access.allows(resource, name, Level::Read))
+    match subject.entry() {
+        Some((kind, name)) => config_entry::may_read(access, kind, name),
+        None => access.allows(Resource::Key, subject.name(), Level::Read),
+    }
 }

@@ -11,6 +11,7 @@ pub(crate) mod config_plan;
 pub(crate) mod connect;
 pub(crate) mod coordinate;
 pub(crate) mod decisions;
+pub(crate) mod enforcement;
 pub(crate) mod event;
 pub(crate) mod gateway;
 pub(crate) mod health;

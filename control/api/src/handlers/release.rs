@@ -107,9 +107,14 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     let readable = services
         .iter()
         .filter(|service| access.allows(Resource::Service, service, Level::Read));
-    let reports: Vec<_> = readable
+    let mut reports: Vec<_> = readable
         .filter_map(|service| call.api.releases.report(service, id))
         .collect();
+    for report in &mut reports {
+        if !access.may(Resource::Service, &report.service, Level::Write) {
+            report.conceal_routes();
+        }
+    }
     if let Some(id) = id.filter(|_| reports.is_empty()) {
         return Err(Failure::NotFound(format!("no release has the id {id}")));
     }

@@ -12,7 +12,7 @@ use callboard_diagnosis::traffic::{
 use callboard_node::traffic::{is_critical, preceding_change, stays_up};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
-use callboard_proto::{CheckStatus, InstanceId, NodeName, ServiceName};
+use callboard_proto::{CheckStatus, InstanceId, NodeName, ServiceName, conceal, ports, spill};
 use callboard_registry::Registry;
 
 use crate::request::call::{BODY_MAX, Call};
@@ -133,9 +133,16 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
         }
     }
 
+    report.conceal_routes(selection, |service| may_write(&access, service));
     report.add_refused(refused, selection, may_read);
     report.add_unreported(&table, selection, applications(&registry, &access));
     Ok(call.filtered(&report, &access))
+}
+
+/// Whether the caller may see the routes of a called name, which may have a port and a datacenter.
+fn may_write(access: &Access, called: &str) -> bool {
+    let service = spill::split(ports::split(called).0).0;
+    access.may(Resource::Service, service, Level::Write)
 }
 
 /// The readable services, without the servers' own, proxies and gateways.
@@ -172,9 +179,20 @@ fn sampled_calls(call: &Call<'_>) -> Result<Response, Failure> {
         route: call.params.filled("route"),
     };
 
+    // The selection would otherwise tell a concealed route letter by letter.
+    let shows_routes = may_write(&access, service);
+    if selection.route.is_some() && !shows_routes {
+        call.permit(Resource::Service, service, Level::Write)?;
+    }
+
     let kept = call.api.traffic.lock().samples(service, Instant::now());
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
-    let report = kept.report(selection, SystemTime::now(), may_read);
+    let mut report = kept.report(selection, SystemTime::now(), may_read);
+    if !shows_routes {
+        for sampled in report.failed.iter_mut().chain(&mut report.slowest) {
+            sampled.route = conceal::routes(&sampled.route);
+        }
+    }
     Ok(call.filtered(&report, &access))
 }
 

@@ -8,7 +8,6 @@ use callboard_cluster::View;
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::catalog::{NodeService, NodeShown, RegisterRequest};
-use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::meta;
 use callboard_proto::api::txn::{
@@ -177,7 +176,7 @@ fn show(outcome: TxnOutcome, access: &Access, datacenter: &Text) -> TxnShown {
             results: Some(
                 rows.iter()
                     .filter(|row| is_visible(row, access))
-                    .map(|row| result(row, datacenter))
+                    .map(|row| result(row, access, datacenter))
                     .collect(),
             ),
             errors: None,
@@ -213,12 +212,12 @@ fn is_visible(row: &TxnRow, access: &Access) -> bool {
     }
 }
 
-fn result(row: &TxnRow, datacenter: &Text) -> TxnResult {
+fn result(row: &TxnRow, access: &Access, datacenter: &Text) -> TxnResult {
     match row {
         TxnRow::Kv(entry) => TxnResult::Kv(KvShown::of(entry)),
         TxnRow::Node(node) => TxnResult::Node(NodeShown::of(node, datacenter)),
         TxnRow::Instance(instance) => TxnResult::Service(NodeService::of(instance)),
-        TxnRow::Check(check) => TxnResult::Check(HealthCheck::of(check)),
+        TxnRow::Check(check) => TxnResult::Check(super::health::shown_check(check, access)),
     }
 }
 

@@ -9,10 +9,12 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use callboard_cluster::acl::Secret;
+use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::api::meta::{NO_LEADER, TOKEN};
 use callboard_proto::api::query::Params;
+use callboard_proto::browser::{Guard, Visitors};
 use futures_util::future::BoxFuture;
-use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION};
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CACHE_CONTROL, CONNECTION};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
@@ -21,7 +23,6 @@ use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
 use crate::Api;
-use crate::guard::browser;
 use crate::guard::limits::Rejection;
 use crate::guard::tenancy;
 use crate::placement::translate;
@@ -289,19 +290,32 @@ fn params(query: &str) -> Result<Params<'_>, Failure> {
 
 /// Refuses requests that their headers rule out on every path.
 fn admit(api: &Api, parts: &Parts, peer: Peer, token: Option<&Secret>) -> Result<(), Failure> {
-    let local = peer
-        .address
-        .is_some_and(|address| address.to_canonical().is_loopback());
-    // A web page can make a browser on this machine send requests, but it has no token.
-    if local && token.is_none() && api.acl.serves_without_token() {
-        let limits = api.limits.load();
-        if let Some(text) =
-            browser::refusal(&limits.hosts, &limits.response_headers, parts, peer.tls)
-        {
-            return Err(Failure::Forbidden(text));
-        }
+    // A web page can make a browser send requests, but it knows no secret. Without access control
+    // any text passes as a token.
+    let has_secret = token
+        .is_some_and(|token| api.acl.settings().enabled && &**token.reveal() != ANONYMOUS_SECRET);
+    if !has_secret && api.acl.serves_without_token() {
+        guard_against_pages(api, parts, peer)?;
     }
     tenancy::check_headers(&parts.headers)
+}
+
+fn guard_against_pages(api: &Api, parts: &Parts, peer: Peer) -> Result<(), Failure> {
+    let limits = api.limits.load();
+    let mut headers = limits.response_headers.iter();
+    let shared_with = headers.find(|(name, _)| name == ACCESS_CONTROL_ALLOW_ORIGIN);
+    let guard = Guard {
+        names: &limits.hosts,
+        visitors: Visitors::Links,
+        shared_with: shared_with.map(|(_, origin)| origin),
+        tls: peer.tls,
+    };
+
+    guard.check(parts.into()).map_err(|refusal| {
+        Failure::Forbidden(format!(
+            "{refusal}; if it is meant, add the name to http_config.allowed_hosts, or set up ACLs"
+        ))
+    })
 }
 
 fn is_write(method: &Method) -> bool {

@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 
 use crate::handlers::{
     acl, acme, agent, catalog, changes, config_entry, config_plan, connect, coordinate, decisions,
-    event, gateway, health, history, kv, operator, problems, prometheus, query, release, resolve,
-    session, snapshot, status, traffic, txn, ui, xds,
+    enforcement, event, gateway, health, history, kv, operator, problems, prometheus, query,
+    release, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::response::reply;
 use crate::route::schema::schema_of;
@@ -44,6 +44,7 @@ static FAMILIES: &[&[Route]] = &[
     changes::topics::ROUTES,
     config_entry::ROUTES,
     config_plan::ROUTES,
+    enforcement::ROUTES,
     connect::ca::ROUTES,
     connect::discovery_chain::ROUTES,
     connect::intentions::ROUTES,

@@ -71,6 +71,10 @@ impl Apply {
             })?;
         }
 
+        for step in &plan.steps {
+            crate::enforcement::warn(&api, &step.kind, &step.name).await;
+        }
+
         // No condition covers the entries that needed no write.
         let remaining = self.plan(&api, &directory).await?;
         if let Some(step) = remaining.steps.first() {

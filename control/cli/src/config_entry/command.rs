@@ -217,8 +217,10 @@ async fn put(write: Write) -> CommandResult {
     }
     let (value, kind, name) = entry(&write.file)?;
     let cas = write.cas.then_some(write.modify_index);
-    requests::write(&write.client.api()?, &kind, &name, &value, cas).await?;
+    let api = write.client.api()?;
+    requests::write(&api, &kind, &name, &value, cas).await?;
     print_line(format!("Config entry written: {kind}/{name}"))?;
+    crate::enforcement::warn(&api, &kind, &name).await;
     Ok(0)
 }
 

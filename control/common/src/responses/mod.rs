@@ -4,6 +4,7 @@
 pub mod bridge;
 pub mod config_plan;
 pub mod datacenters;
+pub mod enforcement;
 pub mod history;
 pub mod quorum;
 pub mod release;

@@ -35,6 +35,18 @@ pub struct ReleaseReport {
     pub notes: Vec<String>,
 }
 
+impl ReleaseReport {
+    /// Conceals the routes in its texts. They are learned from calls, and so may have secrets.
+    pub fn conceal_routes(&mut self) {
+        let decisions = self.earlier.iter_mut().chain([&mut self.current]);
+        let reasons = decisions.map(|decision| &mut decision.reason);
+        for text in reasons.chain(&mut self.waiting).chain(&mut self.notes) {
+            *text = callboard_proto::conceal::routes(text);
+        }
+        self.changed_routes.clear();
+    }
+}
+
 /// A change of a release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use callboard_common::responses::bridge::BridgeReport;
 use callboard_common::responses::datacenters::DatacenterReport;
+use callboard_common::responses::enforcement::Enforcement;
 use callboard_common::responses::quorum::Quorum;
 use callboard_common::responses::snapshots::SnapshotReport;
 use callboard_common::responses::xds::RejectionReport;
@@ -59,6 +60,8 @@ pub struct Facts {
     pub(super) bridge: Option<ReadResult<BridgeReport>>,
     /// The config entries that name protocols; none without a leader.
     pub(super) entries: Vec<ReadResult<Vec<ConfigEntry>>>,
+    /// The rules that instances do not enforce; none without a leader that reports them.
+    pub(super) enforcement: Option<ReadResult<Vec<Enforcement>>>,
     /// The roots of the service mesh.
     pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
@@ -124,7 +127,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     // These are skipped without a leader, because a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
-            return Ok((no_leader(), no_leader(), None, None, None, Vec::new()));
+            return Ok((no_leader(), no_leader(), None, None, None, Vec::new(), None));
         }
         tokio::try_join!(
             api.look(Target::new("/v1/operator/autopilot/health")),
@@ -133,11 +136,12 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             api.look_if_known(Target::new("/v1/operator/snapshots")),
             api.look_if_known(Target::new("/v1/operator/bridge")),
             settings::read(api),
+            api.look_if_known(Target::new("/v1/enforcement")),
         )
     };
     let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, quorum, members, rejections, datacenters) = of_node;
-    let (servers, roots, traffic, snapshots, bridge, entries) = of_leader;
+    let (servers, roots, traffic, snapshots, bridge, entries, enforcement) = of_leader;
 
     // The remaining reads depend on the results of those above.
     let releases = if has_leader {
@@ -169,6 +173,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         releases,
         bridge,
         entries,
+        enforcement,
         certificates: Vec::new(),
     })
 }

@@ -13,8 +13,8 @@ use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server};
 use super::{
-    bridge, calls, clocks, containers, datacenters, edges, processes, quorum, releases, services,
-    settings, story, upkeep,
+    bridge, calls, clocks, containers, datacenters, edges, enforcement, processes, quorum,
+    releases, services, settings, story, upkeep,
 };
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
@@ -40,14 +40,14 @@ pub fn judge(facts: &Facts) -> Report {
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
     edges::judge(&mut report, facts);
-    settings::judge(&mut report, &facts.entries, &facts.members);
+    settings::judge(&mut report, &facts.entries);
 
     services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
     }
     services::judge_checks(&mut report, facts);
-    services::judge_open_ports(&mut report, facts);
+    enforcement::judge(&mut report, facts);
     if let Some(result) = &facts.releases {
         releases::judge(&mut report, result);
     }
@@ -277,6 +277,7 @@ mod tests {
             releases: None,
             bridge: None,
             entries: Vec::new(),
+            enforcement: None,
             roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }

@@ -14,6 +14,7 @@ mod containers;
 mod cut_off;
 mod datacenters;
 mod edges;
+mod enforcement;
 mod facts;
 mod instance_state;
 mod judge;

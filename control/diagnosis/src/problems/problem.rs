@@ -84,6 +84,8 @@ pub enum Kind {
     Check,
     /// An application in the mesh also accepts callers at its own port.
     OpenPort,
+    /// Calls get past an intention or a rate limit.
+    Unenforced,
     /// A node or an instance is in maintenance.
     Maintenance,
     /// A version that a release would hold back gets calls, because no other is usable.
@@ -98,7 +100,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 30] = [
+    pub const ALL: [Kind; 31] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::Split,
@@ -124,6 +126,7 @@ impl Kind {
         Kind::XdsRejected,
         Kind::Check,
         Kind::OpenPort,
+        Kind::Unenforced,
         Kind::Maintenance,
         Kind::UnprovenVersion,
         Kind::Container,
@@ -138,6 +141,7 @@ impl Kind {
             | Kind::Check
             | Kind::Container
             | Kind::OpenPort
+            | Kind::Unenforced
             | Kind::Maintenance
             | Kind::UnprovenVersion => Area::Services,
             Kind::Calls

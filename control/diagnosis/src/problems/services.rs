@@ -128,23 +128,6 @@ pub(super) fn judge_checks(report: &mut Report, facts: &Facts) {
     }
 }
 
-/// Adds a warning for each instance whose callers can bypass the mesh.
-pub(super) fn judge_open_ports(report: &mut Report, facts: &Facts) {
-    for check in facts.catalog.conditions.caused_by(Cause::OpenPort) {
-        report
-            .add(
-                (Severity::Warning, Kind::OpenPort),
-                format!("{} on {}", check.instance, check.node),
-                "its own port accepts callers without a certificate or an intention".to_owned(),
-                "let it listen on 127.0.0.1; if a firewall closes the port, give its sidecar \
-                 --allow-open-port"
-                    .to_owned(),
-            )
-            .of_service(check.service.as_str())
-            .on_node(check.node.as_str());
-    }
-}
-
 fn judge_check(report: &mut Report, check: &HealthCheck, cause: Cause) {
     let instance = check.instance.as_str();
     let subject = match instance {

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::traffic::{ContainerHost, EndpointCalls, ServiceCalls};
+use callboard_proto::conceal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -122,6 +123,29 @@ impl TrafficReport {
                 row.services
                     .retain(|name| may_read(Resource::Service, name));
                 self.refused.push(row);
+            }
+        }
+    }
+
+    /// Conceals the routes of the services that the reader may not write. A route is learned from
+    /// calls, so it may have a secret, such as that of a webhook.
+    pub fn conceal_routes(&mut self, selection: Selection<'_>, may_write: impl Fn(&str) -> bool) {
+        for problem in self
+            .problems
+            .iter_mut()
+            .filter(|it| !may_write(&it.service))
+        {
+            let texts = problem.instances.iter_mut().map(|it| &mut it.text);
+            let routes = problem.causes.iter_mut().map(|it| &mut it.route);
+            for text in texts.chain(routes).chain([&mut problem.text]) {
+                *text = conceal::routes(text);
+            }
+        }
+
+        if !selection.service.is_some_and(may_write) {
+            let rows = self.routes.iter_mut().flatten();
+            for (number, row) in (1..).zip(rows.filter(|row| row.route.contains('/'))) {
+                row.route = format!("{} {number}", conceal::routes(&row.route));
             }
         }
     }

@@ -124,6 +124,12 @@ impl Harm {
         self.calls.score_above(calls_of(earlier)) < LIKELY
     }
 
+    /// Its route, unless that is a neighbor's, which may have a secret of that service.
+    pub(crate) fn own_route(&self) -> Option<&String> {
+        let is_own = matches!(self.name.relation, Relation::Itself | Relation::OwnCalls);
+        self.name.route.as_ref().filter(|_| is_own)
+    }
+
     /// The bad calls that the time before the release does not explain.
     pub(super) fn excess(&self) -> f64 {
         self.calls.excess(self.reference.before)
@@ -136,8 +142,8 @@ impl fmt::Display for Harm {
         let FlowName {
             relation,
             service,
-            route,
             symptom,
+            ..
         } = &self.name;
         match relation {
             Relation::Itself => write!(f, "calls to {service}")?,
@@ -151,7 +157,7 @@ impl fmt::Display for Harm {
             Symptom::Rejected => write!(f, " are rejected")?,
             Symptom::Slow => write!(f, " are late")?,
         }
-        if let Some(route) = route {
+        if let Some(route) = self.own_route() {
             write!(f, " on {route}")?;
         }
 

@@ -104,7 +104,7 @@ fn each_kind_of_harm_that_follows_the_calls_aborts() {
                 shop_ms: 10 * share,
                 ..none
             },
-            "calls to its caller shop are late on GET /a",
+            "calls to its caller shop are late (400",
         ),
         (&|share| Faults { old: share, ..none }, "calls to web fail"),
     ];
@@ -116,6 +116,8 @@ fn each_kind_of_harm_that_follows_the_calls_aborts() {
             end.reason
         );
         assert!(end.reason.contains(words), "{}", end.reason);
+        let names_route = end.reason.contains("GET /a");
+        assert!(!names_route || !words.contains("shop"), "{}", end.reason);
     }
 }
 

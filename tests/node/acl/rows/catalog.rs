@@ -199,6 +199,7 @@ pub(super) const ROWS: &[Row] = &[
         TRAFFIC,
         Write(r#"'service:write' on "web""#),
     ),
+    ("GET", "/v1/enforcement", "", KnownToken),
     ("GET", "/v1/xds/rejections", "", KnownToken),
     ("GET", "/v1/status/problems", "", KnownToken),
     (

@@ -80,6 +80,7 @@ const ENDPOINTS: &[(&str, Source)] = &[
         "/v1/connect/intentions/00000000-0000-4000-8000-000000000000",
         Source::NoIntention,
     ),
+    ("/v1/enforcement?service=s0", Source::Enforcement),
     ("/v1/config/service-intentions", Source::Intentions),
     ("/v1/config/service-intentions/s1", Source::IntentionEntry),
     ("/v1/catalog/gateway-services/g", Source::GatewayServices),

@@ -35,6 +35,8 @@ pub(super) enum Source {
     Intention(u8),
     /// All intentions of a destination, as one config entry.
     IntentionEntry,
+    /// Instances, intentions and defaults.
+    Enforcement,
     /// The services of a gateway.
     GatewayServices,
     /// Gateways, nodes, services and checks.
@@ -320,6 +322,10 @@ impl Model {
             Source::Intentions | Source::Intention(_) | Source::NoIntention => self.intentions_at,
             // There is only one such entry, so it changes with the table.
             Source::IntentionEntry => self.intentions_at,
+            Source::Enforcement => self
+                .services_at
+                .max(self.intentions_at)
+                .max(self.defaults_at),
             Source::GatewayServices => self.gateways_at.max(self.services_at),
             Source::Ingress => self.gateways_at.max(tables),
             Source::Chain => self.defaults_at.max(self.roots_at),

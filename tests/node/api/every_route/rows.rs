@@ -230,6 +230,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/release/cart", r#"{"Version": "2"}"#, Never),
     ("GET", "/v1/release/cart", "", Never),
     ("DELETE", "/v1/release/cart", "", Never),
+    ("GET", "/v1/enforcement", "", Index),
     ("GET", "/v1/xds/rejections", "", Never),
     ("GET", "/v1/status/problems", "", Never),
     ("GET", "/v1/traffic?service=web", "", Never),

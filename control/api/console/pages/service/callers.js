@@ -6,6 +6,7 @@ import { useData } from "../../lib/live.js";
 import { usePolled } from "../../lib/poll.js";
 import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
+import { Gaps } from "../../parts/enforcement.js";
 import { Show } from "../../parts/page.js";
 import { StatusBadge } from "../../parts/status.js";
 import { Calls, HowToReport } from "../../parts/traffic.js";
@@ -28,6 +29,7 @@ export function Callers({ name }) {
     </section>
     <section class="card">
       <h2>Who may call it</h2>
+      <${Gaps} service=${name} />
       <${Show} data=${intentions} what="the intentions">
         ${(/** @type {Record<string, Intention[] | null>} */ value) => {
           const rows = value[name] ?? [];

@@ -10,6 +10,7 @@ use callboard_common::kubernetes::Kubernetes;
 use callboard_node::login::jwks;
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow};
+use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
@@ -146,13 +147,33 @@ fn methods(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
 
 fn method(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing auth method name")?.into();
-    let shown =
-        move |registry: &Registry| registry.acl_auth_method(&name).map(|row| shown_method(row));
+    let may_write = call.access()?.may(Resource::Acl, "", Level::Write);
+    let shown = move |registry: &Registry| {
+        let mut method = shown_method(registry.acl_auth_method(&name)?);
+        let fields = method.config.iter_mut().flatten();
+        for (_, value) in fields.filter(|(name, _)| !may_write && is_secret_field(name)) {
+            *value = "<hidden>".into();
+        }
+        Some(method)
+    };
     Ok(row(
         AclTopic::AuthMethods,
         shown,
         (StatusCode::NOT_FOUND, "Auth method not found"),
     ))
+}
+
+/// The fields of `Config` with which the servers prove themselves to an identity provider.
+fn is_secret_field(name: &str) -> bool {
+    let secrets = [
+        "ServiceAccountJWT",
+        "OIDCClientSecret",
+        "OIDCClientAssertion",
+    ];
+    let name = name.replace('_', "");
+    secrets
+        .iter()
+        .any(|secret| secret.eq_ignore_ascii_case(&name))
 }
 
 fn rules(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {

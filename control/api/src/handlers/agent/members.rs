@@ -85,7 +85,6 @@ fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
         ("release", stated.release),
         ("commit", stated.commit),
         ("cluster", stated.cluster),
-        ("unmet_variables", stated.unmet_variables.join(",")),
     ];
     for (name, value) in texts {
         if !value.is_empty() {
