@@ -14,6 +14,8 @@
 //! | `diagnosis` | incidents and harmless events in a chain of services, and the problems that they raise |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
+//! | `unenforced` | intentions and rate limits for services that cannot enforce them |
+//! | `stranger` | the ports of every start in the manual, tried from another host and as a web page |
 //! | `matrix` | each way to call with each feature |
 //! | `mesh_calls` | how SDK, sidecar, Envoy, Traefik and Consul's proxy find and call each other in the mesh |
 //! | `release` | guarded releases under calls |
@@ -52,6 +54,8 @@ mod release_steering;
 mod replacement;
 mod shards;
 mod sidecar;
+mod stranger;
 mod traces;
+mod unenforced;
 mod upstreams;
 mod visitors;

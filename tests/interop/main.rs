@@ -32,6 +32,7 @@ mod testssl;
 mod tools;
 mod traefik;
 mod unmodified;
+mod visitors;
 mod xds;
 mod xds_accepted;
 mod xds_effects;

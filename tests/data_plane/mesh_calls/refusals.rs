@@ -81,9 +81,9 @@ fn a_plaintext_caller_of_a_strict_service_is_told_why() {
         let mut stream = TcpStream::connect(port).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let request = b"GET / HTTP/1.1\r\nhost: any\r\nconnection: close\r\n\r\n";
-        stream.write_all(request).unwrap();
         let mut response = Vec::new();
-        // A raw connection ends with a reset.
+        // A raw connection ends with a reset, at the caller's sidecar before a byte is read.
+        drop(stream.write_all(request));
         drop(stream.read_to_end(&mut response));
         String::from_utf8_lossy(&response).into_owned()
     };

@@ -10,7 +10,7 @@ use super::stage::{Sidecar, Stage, until_ends_with, until_greeted};
 #[test]
 fn a_replaced_token_is_used_at_a_server() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::guarded(dir.path(), json!({}));
+    let node = Node::guarded(dir.path(), json!({"default_policy": "deny"}));
     rotate(&Stage::at(node.http.with_token(MANAGEMENT)));
 }
 

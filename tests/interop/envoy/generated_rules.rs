@@ -47,6 +47,10 @@ fn envoy_and_the_sidecar_agree_on_generated_rules() {
         instance.register(http, SERVICES[number / 2], &json!({}));
     }
 
+    for service in SERVICES {
+        super::stage::permit_plaintext(http, service);
+    }
+
     let mut written = Vec::new();
     replace_entries(http, &mut written, entries(0));
     let port = free_port();

@@ -96,7 +96,7 @@ impl Regions {
             "greeter",
             &json!({"Port": free_port(), "TaggedAddresses": wan}),
         );
-        stage::set_protocol(&one, "greeter", "http");
+        stage::permit_plaintext(&one, "greeter");
         let meta = json!({"callboard-failover-dc1": "dc2", "callboard-spill-below": "100",
             "callboard-spill-return-seconds": "2"});
         one.put_json(

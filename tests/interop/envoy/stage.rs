@@ -37,6 +37,17 @@ pub(super) fn set_protocol(http: &Http, service: &str, protocol: &str) {
     );
 }
 
+/// Declares an HTTP service that callers without a certificate may call too.
+pub(super) fn permit_plaintext(http: &Http, service: &str) {
+    let defaults = json!({
+        "Kind": "service-defaults",
+        "Name": service,
+        "Protocol": "http",
+        "MutualTLSMode": "permissive",
+    });
+    http.put_json("/v1/config", &defaults);
+}
+
 pub(super) fn deny(http: &Http, caller: &str) {
     http.put_json(
         &format!("/v1/connect/intentions/exact?source={caller}&destination=*"),
