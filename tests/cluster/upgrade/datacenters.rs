@@ -16,7 +16,7 @@ fn long_two_datacenters_replicate_while_either_is_upgraded_first() {
     for order in [[0, 1], [1, 0]] {
         let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let ports = [free_port(), free_port()].map(|port| port.to_string());
-        let start = |program: &Path, at: usize| {
+        let start = |program: &Path, at: usize, insecure: bool| {
             let name = ["dc1", "dc2"][at];
             let flags = [
                 "-server",
@@ -28,9 +28,11 @@ fn long_two_datacenters_replicate_while_either_is_upgraded_first() {
             ];
             let key = format!("{}A=", "dc1".repeat(14));
             let settings = json!({"primary_datacenter": "dc1", "encrypt": key}).to_string();
+            let mut command = Command::new(program);
+            command.env("CALLBOARD_INSECURE", insecure.to_string());
             let member = Member::at(
                 "127.0.0.1",
-                Command::new(program),
+                command,
                 name,
                 directory.path(),
                 &flags,
@@ -54,14 +56,19 @@ fn long_two_datacenters_replicate_while_either_is_upgraded_first() {
             });
             from.until_reached(&to.datacenter);
         };
-        let mut servers = [0, 1].map(|at| start(&LAST.control(), at));
+        let mut servers = [0, 1].map(|at| start(&LAST.control(), at, false));
         servers[1].link(&servers[0]);
         replicate(&servers[0], &servers[1], "before");
-        for at in order {
-            servers[at].member.process.kill();
-            servers[at] = start(&binaries::control(), at);
-            replicate(&servers[0], &servers[1], &format!("after-{at}"));
+
+        // The two rounds of the manual, for clusters with a gossip key.
+        for insecure in [true, false] {
+            for at in order {
+                servers[at].member.process.kill();
+                servers[at] = start(&binaries::control(), at, insecure);
+                replicate(&servers[0], &servers[1], &format!("after-{at}-{insecure}"));
+            }
         }
+
         _ = servers[1]
             .member
             .http
