@@ -50,8 +50,8 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 22] = [
-    "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
+const PARTS: [&str; 23] = [
+    "kv", "kv3", "history", "key", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
     "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul", "outage",
     "traffic", "full",
 ];
@@ -95,6 +95,9 @@ fn main() -> Result<()> {
     }
     if wants("history") {
         runtime.block_on(puts::measure_history(&mut table, effort))?;
+    }
+    if wants("key") {
+        runtime.block_on(puts::measure_key(&mut table, effort))?;
     }
     if wants("full") {
         runtime.block_on(full_history::measure(&mut table, effort))?;

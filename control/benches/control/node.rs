@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::member::GOSSIP_KEY;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use tempfile::TempDir;
@@ -71,6 +72,15 @@ impl Node {
         if size == 1 {
             return Ok(vec![Node::start_program(program).await?]);
         }
+        Node::joined(program, size, None).await
+    }
+
+    /// Starts a cluster whose gossip key secures all connections between its nodes.
+    pub(crate) async fn cluster_with_key(size: usize) -> Result<Vec<Node>> {
+        Node::joined(Path::new(PROGRAM), size, Some(GOSSIP_KEY)).await
+    }
+
+    async fn joined(program: &Path, size: usize, key: Option<&str>) -> Result<Vec<Node>> {
         let ports = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
         let mut nodes = Vec::new();
         for port in &ports {
@@ -82,6 +92,10 @@ impl Node {
             let role = format!(
                 r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
             );
+            let role = match key {
+                None => role,
+                Some(key) => format!(r#"{role}, "encrypt": "{key}""#),
+            };
             nodes.push(Node::spawn(program, &role, *port)?);
         }
         for at in 0..size {

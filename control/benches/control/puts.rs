@@ -103,21 +103,36 @@ fn add_rows(table: &mut Table, name: &str, ours: &[Round], theirs: &[Round], aim
 /// Measures what the history costs a write: one server with it, and one without. The keys of 64
 /// writers fill it.
 pub(crate) async fn measure_history(table: &mut Table, effort: Effort) -> Result<()> {
-    let nodes = [
-        ("with", Node::start().await?),
-        ("without", Node::without_history().await?),
+    let clusters = [
+        ("with history", vec![Node::start().await?]),
+        ("without history", vec![Node::without_history().await?]),
     ];
+    measure_both(table, effort, &clusters).await
+}
+
+/// Measures what TLS by the gossip key costs a write to three servers.
+pub(crate) async fn measure_key(table: &mut Table, effort: Effort) -> Result<()> {
+    let clusters = [
+        ("with a gossip key", Node::cluster_with_key(3).await?),
+        ("without a gossip key", Node::cluster(3).await?),
+    ];
+    measure_both(table, effort, &clusters).await
+}
+
+async fn measure_both(
+    table: &mut Table,
+    effort: Effort,
+    clusters: &[(&str, Vec<Node>); 2],
+) -> Result<()> {
     for writers in [1, 64] {
         let mut results: [Vec<Round>; 2] = Default::default();
         for _ in 0..effort.rounds {
-            for ((_, node), rounds) in nodes.iter().zip(&mut results) {
-                rounds.push(
-                    round(Server::Ours(node.http), &[node.pid()], writers, effort.time).await?,
-                );
+            for ((_, nodes), rounds) in clusters.iter().zip(&mut results) {
+                rounds.push(round_at(nodes, writers, effort.time).await?);
             }
         }
-        for ((with, _), rounds) in nodes.iter().zip(&results) {
-            let name = format!("KV put {with} history, {writers} writers");
+        for ((with, _), rounds) in clusters.iter().zip(&results) {
+            let name = format!("KV put {with}, {writers} writers");
             table.add(
                 &name,
                 "1/s",
