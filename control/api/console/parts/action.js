@@ -3,7 +3,7 @@
 
 import { readOnly, Refused } from "../lib/api.js";
 import { refresh } from "../lib/live.js";
-import { html, useEffect, useId, useRef, useState } from "../lib/ui.js";
+import { html, useEffect, useId, useLayoutEffect, useRef, useState } from "../lib/ui.js";
 import { mayDiscard, useUnsaved } from "../lib/unsaved.js";
 import { notify } from "./notice.js";
 import { SignIn } from "./sign-in.js";
@@ -100,7 +100,8 @@ export function Confirm({ title, children, run, close, done, confirm, danger = f
 export function Dialog({ title, children, close, wide = false }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const id = useId();
-  useEffect(() => {
+  // Before the next paint, or the first keys of a fast typist would go to the page behind it.
+  useLayoutEffect(() => {
     const before = document.activeElement;
     dialog.current?.showModal();
     return () => {
