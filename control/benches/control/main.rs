@@ -56,7 +56,8 @@ const PARTS: [&str; 23] = [
     "traffic", "full",
 ];
 
-fn main() -> Result<()> {
+/// Returns the effort and the parts that the command line names.
+fn read_arguments() -> Result<(Effort, Vec<String>)> {
     let mut effort = Effort {
         rounds: 3,
         time: Duration::from_secs(3),
@@ -81,6 +82,11 @@ fn main() -> Result<()> {
             ),
         }
     }
+    Ok((effort, chosen))
+}
+
+fn main() -> Result<()> {
+    let (effort, chosen) = read_arguments()?;
     let wants = |part: &str| chosen.is_empty() || chosen.iter().any(|one| one == part);
     // One thread for the load, as with `wrk -t1`; the other core is for the server.
     let runtime = tokio::runtime::Builder::new_current_thread()
