@@ -59,6 +59,13 @@ fn callers_obey_an_intention_outside_the_mesh_also_without_the_registry() {
     let problem = problems::until_listed(node.http, "unenforced", "outside the mesh");
     assert_eq!(problem["Severity"], "critical");
 
+    // The cache is written in the background.
+    wait::until_true("the intention in the cache", LIMIT, || {
+        let files = std::fs::read_dir(cache.path()).unwrap().flatten();
+        let mut contents = files.filter_map(|file| std::fs::read(file.path()).ok());
+        contents.any(|bytes| String::from_utf8_lossy(&bytes).contains("\"deny\""))
+    });
+
     // A new caller is denied from its first call on, which then reaches no instance.
     let served = database.requests();
     assert_eq!(caller("web").upstream("db").get("/").status, 403);
