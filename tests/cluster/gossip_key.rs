@@ -14,7 +14,7 @@ const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 const NEW_KEY: &str = "EBESExQVFhcYGRobHB0eHw==";
 
 fn refusal(flags: &str, variables: &[(&str, &str)]) -> String {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut agent = Command::new(binaries::control());
     agent
         .arg("agent")

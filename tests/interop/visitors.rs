@@ -43,7 +43,7 @@ fn visit<V: std::fmt::Debug>(variants: &[V], start: impl Fn(&V, u16, &str) -> Pr
     let (_sidecar, upstream) = sidecar(&node, "shop");
 
     let direct = status(
-        upstream.parse().unwrap(),
+        upstream.parse().expect("a port is a number"),
         &format!("127.0.0.1:{upstream}"),
         VISITS[2],
     );

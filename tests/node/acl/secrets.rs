@@ -132,14 +132,18 @@ fn plant(world: &World) -> Vec<u64> {
 
 /// Stores a certificate with its key, and returns a part of the key.
 fn plant_certificate(world: &World) -> String {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     callboard_tests::tls::certificates(folder.path());
-    let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
+    let read =
+        |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("reading succeeds");
     let key = read("dc1-server-consul-0-key.pem");
     let entry = json!({"Kind": "inline-certificate", "Name": "site",
         "Certificate": read("dc1-server-consul-0.pem"), "PrivateKey": key});
     world.root("PUT", "/v1/config", &entry.to_string());
-    key.lines().nth(2).unwrap().to_owned()
+    key.lines()
+        .nth(2)
+        .expect("a key has several lines")
+        .to_owned()
 }
 
 /// Every read of the description with every name, and the queries that show more.
@@ -178,15 +182,19 @@ fn targets(world: &World, versions: &[u64]) -> BTreeSet<String> {
 }
 
 fn fetch(world: &World, token: &str, target: &str) -> String {
-    let mut stream = TcpStream::connect(world.node.http.address).unwrap();
+    let mut stream = TcpStream::connect(world.node.http.address).expect("the node listens");
     let head = format!("GET {target} HTTP/1.0\r\nX-Consul-Token: {token}\r\n\r\n");
-    stream.write_all(head.as_bytes()).unwrap();
+    stream.write_all(head.as_bytes()).expect("sending succeeds");
 
     // The head may take its time, and the rest of a stream never ends.
     let mut response = vec![0];
-    stream.set_read_timeout(Some(START_LIMIT)).unwrap();
-    stream.read_exact(&mut response).unwrap();
-    stream.set_read_timeout(Some(STREAM_TIME)).unwrap();
+    stream
+        .set_read_timeout(Some(START_LIMIT))
+        .expect("the socket takes a timeout");
+    stream.read_exact(&mut response).expect("the node responds");
+    stream
+        .set_read_timeout(Some(STREAM_TIME))
+        .expect("the socket takes a timeout");
     let mut piece = vec![0; 1 << 16];
     let begun = std::time::Instant::now();
     while let Ok(length @ 1..) = stream.read(&mut piece)
@@ -210,7 +218,7 @@ fn secrets_in(text: &str) -> BTreeSet<String> {
 
 /// The files of a debug archive and an export, as a token gets them.
 fn archives(world: &World, token: &str) -> String {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut texts = String::new();
     for line in [
         "debug -duration 1s -interval 1s -archive=false -output debug",
@@ -221,20 +229,23 @@ fn archives(world: &World, token: &str) -> String {
         command
             .env("CALLBOARD_HTTP_TOKEN", token)
             .current_dir(folder.path());
-        let output = command.args(line.split(' ')).output().unwrap();
+        let output = command
+            .args(line.split(' '))
+            .output()
+            .expect("the command starts");
         texts += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
     }
 
     let mut folders = vec![folder.path().to_owned()];
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder)
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
+            .expect("reading succeeds")
+            .map(|entry| entry.expect("reading succeeds").path())
         {
             if path.is_dir() {
                 folders.push(path);
             } else {
-                texts += &String::from_utf8_lossy(&std::fs::read(path).unwrap());
+                texts += &String::from_utf8_lossy(&std::fs::read(path).expect("reading succeeds"));
             }
         }
     }
@@ -243,9 +254,11 @@ fn archives(world: &World, token: &str) -> String {
 
 fn policy_of_the_pipeline() -> String {
     let page = binaries::workspace().join("control/docs/rules-in-git.md");
-    let page = std::fs::read_to_string(page).unwrap();
-    let (_, rest) = page.split_once("rules-policy.hcl -->\n```hcl").unwrap();
-    rest.split_once("```").unwrap().0.to_owned()
+    let page = std::fs::read_to_string(page).expect("the page exists");
+    let (_, rest) = page
+        .split_once("rules-policy.hcl -->\n```hcl")
+        .expect("it has the policy");
+    rest.split_once("```").expect("the block ends").0.to_owned()
 }
 
 #[test]
