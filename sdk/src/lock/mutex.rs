@@ -194,7 +194,7 @@ impl Lock {
     async fn put_acquire(&self, session: &Session, mode: Mode) -> Result<Option<bool>, Error> {
         // This comes before the request: from then on the session may hold the key, even if the
         // response is lost or this future is dropped.
-        session.release_at_end(Some(HeldKey {
+        session.release_at_end(Some(HeldKey::Lock {
             key: self.key.clone(),
             value: self.value.clone(),
             flags: LOCK_FLAGS,

@@ -20,13 +20,15 @@ use super::read_failures::ReadFailures;
 use super::semaphore_slots::{
     SEMAPHORE_FLAGS, SlotState, document_key, slot_state, without_session,
 };
-use super::session::{Lost, Session, SessionSettings};
+use super::session::{HeldKey, Lost, Session, SessionSettings};
 use crate::error::{Error, chain};
 use crate::registry::{KvPut, KvRemove, RegistryHandle, kv_path};
 use crate::watch::{BlockingQuery, BlockingQuerySettings, QueryLoop, Update, leader_only};
 
 /// How often leaving is tried when other clients change the document at the same time.
 const LEAVE_ATTEMPTS: usize = 16;
+/// The pause between two looks at a lock delay, whose end changes no key.
+const DELAY_POLL: Duration = Duration::from_millis(500);
 
 /// A number of slots below a key prefix. Clones compete with one another.
 #[derive(Debug, Clone)]
@@ -67,6 +69,13 @@ impl Semaphore {
     /// Sets the TTL of the session: how long a slot stays taken after its holder has stopped.
     pub fn ttl(mut self, time: Duration) -> Self {
         self.settings.ttl = time;
+        self
+    }
+
+    /// Sets the lock delay: how long a slot stays taken after the registry has ended the session of
+    /// its holder, which may still be at work. Default: 15 s.
+    pub fn lock_delay(mut self, time: Duration) -> Self {
+        self.settings.lock_delay = time;
         self
     }
 
@@ -124,11 +133,15 @@ impl Semaphore {
     ///
     /// Returns `None` if the session has ended, or with [`Mode::TryOnce`] if all slots are taken.
     async fn contend(&self, session: Session, mode: Mode) -> Result<Option<Permit>, Error> {
-        // Lock the own key first, because other clients remove a holder that has none.
-        self.lock_contender_key(&session).await?;
+        // Lock the own key first, because other clients remove a holder that has none. If that
+        // fails, the next read shows the session as gone.
+        let own_key = format!("{}{}", self.prefix, session.id());
+        session.release_at_end(Some(HeldKey::Contender(own_key)));
+        self.lock_key_of(session.id(), &session).await?;
 
         let settings = leader_only(&self.registry);
         let mut query = self.query(settings);
+        let mut stopped = Vec::new();
         loop {
             let rows = match query.next().await {
                 Update::Changed(rows) => rows.unwrap_or_default(),
@@ -137,7 +150,7 @@ impl Semaphore {
                 Update::Failed(error) => return Err(error),
             };
 
-            match slot_state(&rows, &self.prefix, session.id(), self.limit) {
+            match slot_state(&rows, &self.prefix, session.id(), self.limit, &stopped) {
                 // An earlier write succeeded, but its response was lost.
                 SlotState::Held => {}
                 SlotState::Free { document, cas } => match self.swap(document, cas).await {
@@ -157,6 +170,15 @@ impl Semaphore {
                     }
                     Err(error) => return Err(error),
                 },
+                SlotState::Abandoned(ended) => {
+                    match self.find_stopped(&session, ended).await? {
+                        Some(holder) => stopped.push(holder),
+                        None if mode == Mode::Wait => tokio::time::sleep(DELAY_POLL).await,
+                        None => return Ok(None),
+                    }
+                    query = self.query(settings);
+                    continue;
+                }
                 SlotState::Full if mode == Mode::Wait => continue,
                 SlotState::Full | SlotState::SessionEnded => return Ok(None),
                 SlotState::Conflict => {
@@ -173,19 +195,34 @@ impl Semaphore {
         }
     }
 
-    /// Locks the key that shows to other clients that this session is alive.
-    async fn lock_contender_key(&self, session: &Session) -> Result<(), Error> {
+    /// Locks the key of a contender with a session, and returns whether that succeeded. A
+    /// session's own key shows to other clients that it is alive.
+    async fn lock_key_of(&self, contender: &str, session: &Session) -> Result<bool, Error> {
         let acquire = KvPut {
             flags: SEMAPHORE_FLAGS,
             acquire: Some(session.id().to_owned()),
             ..KvPut::default()
         };
-        let key = format!("{}{}", self.prefix, session.id());
-
-        // If the key is not acquired, the next read shows the session as gone.
+        let key = format!("{}{contender}", self.prefix);
         let api = self.registry.api();
-        let _acquired = api.kv_put(&key, self.value.clone(), &acquire).await?;
-        Ok(())
+        api.kv_put(&key, self.value.clone(), &acquire).await
+    }
+
+    /// Finds a holder whose session has `ended`, and which has had its time to stop. The registry
+    /// lets no other session lock its key before that.
+    async fn find_stopped(
+        &self,
+        session: &Session,
+        ended: Vec<String>,
+    ) -> Result<Option<String>, Error> {
+        for holder in ended {
+            if self.lock_key_of(&holder, session).await? {
+                let key = format!("{}{holder}", self.prefix);
+                self.registry.api().kv_delete(&key, KvRemove::One).await?;
+                return Ok(Some(holder));
+            }
+        }
+        Ok(None)
     }
 
     /// Replaces the document if it was last modified at the index `cas`. Returns whether it was.
@@ -203,7 +240,7 @@ impl Semaphore {
     /// Reads the fencing token from a confirmed leader; none when the session holds no slot.
     async fn read_token(&self, session: &Session) -> Result<Option<FencingToken>, Error> {
         let rows = self.rows().await?;
-        if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Held {
+        if slot_state(&rows, &self.prefix, session.id(), self.limit, &[]) != SlotState::Held {
             return Ok(None);
         }
 
@@ -247,7 +284,7 @@ impl Semaphore {
         let id = session.id().to_owned();
         let limit = self.limit;
         let is_held = move |rows: Option<Vec<KvShown>>| {
-            slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Held
+            slot_state(&rows.unwrap_or_default(), &prefix, &id, limit, &[]) == SlotState::Held
         };
         let monitor = session.monitor(self.prefix.clone(), query, self.read_failures, is_held);
 
@@ -307,7 +344,8 @@ impl Permit {
     /// Releases the slot. Returns whether it was held until then.
     ///
     /// # Errors
-    /// When the registry cannot be reached; the slot becomes free after the session's TTL.
+    /// When the registry cannot be reached; the slot becomes free after the session's TTL and the
+    /// lock delay.
     pub async fn release(self) -> Result<bool, Error> {
         let was_held = self.session.is_alive();
         let left = self.semaphore.leave(self.session.id()).await;

@@ -2,8 +2,8 @@
 //!
 //! The format is that of Consul's Go client, so both can share a semaphore. Below a prefix each
 //! contender locks a key named after its session; the key `.lock` contains the limit and the
-//! sessions that hold a slot. A session whose contender key is missing or unlocked holds no slot,
-//! regardless of the document. Used by `semaphore`.
+//! sessions that hold a slot. A session whose contender key is missing or unlocked has ended. Its
+//! slot is free once the lock delay of that key has passed. Used by `semaphore`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +45,8 @@ pub(super) enum SlotState {
     },
     /// All slots are taken.
     Full,
+    /// All slots are taken, some by these sessions, which have ended.
+    Abandoned(Vec<String>),
     /// The session does not hold its contender key, so it has ended.
     SessionEnded,
     /// The key is in use for another purpose, or with another limit.
@@ -55,8 +57,15 @@ pub(super) enum SlotState {
 ///
 /// `rows` are the KV entries below `prefix`, which ends in a slash. They are one locked key for
 /// each live contender, and the document: a JSON value with the limit and the holders. If a slot is
-/// free, the result has the new document and the index for its compare-and-swap.
-pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u32) -> SlotState {
+/// free, the result has the new document and the index for its compare-and-swap. `stopped` has the
+/// ended sessions whose lock delays have passed.
+pub(super) fn slot_state(
+    rows: &[KvShown],
+    prefix: &str,
+    session: &str,
+    limit: u32,
+    stopped: &[String],
+) -> SlotState {
     let (mut document, cas) = match read(rows, prefix) {
         Ok(Some((document, cas))) if document.limit == limit => (document, cas),
         Ok(Some(_)) | Err(ForeignKey) => return SlotState::Conflict,
@@ -82,11 +91,16 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
         return SlotState::Held;
     }
 
-    // A holder that died could not leave, so the next contender frees its slot.
+    // A holder that died could not leave, so a contender that needs its slot frees it.
     let holders = &mut document.holders;
-    holders.retain(|holder, _| alive.contains(&**holder));
+    holders.retain(|holder, _| !stopped.contains(holder));
     if holders.len() >= limit as usize {
-        return SlotState::Full;
+        let ended = holders.keys().filter(|it| !alive.contains(it.as_str()));
+        let ended: Vec<String> = ended.cloned().collect();
+        if ended.is_empty() {
+            return SlotState::Full;
+        }
+        return SlotState::Abandoned(ended);
     }
 
     holders.insert(session.to_owned(), true);
@@ -159,12 +173,12 @@ mod tests {
     #[test]
     fn the_document_has_the_format_of_consuls_clients() {
         let mine = row("s/me", "", "me", 4);
-        let first = slot_state(std::slice::from_ref(&mine), "s/", "me", 2);
+        let first = slot_state(std::slice::from_ref(&mine), "s/", "me", 2, &[]);
         assert_eq!(
             entered(first),
             (r#"{"Limit":2,"Holders":{"me":true}}"#.into(), 0)
         );
-        // The session `dead` has no contender key, so it holds no slot.
+        // The session `dead` has no contender key, and keeps its slot until it has stopped.
         let known = row(
             "s/.lock",
             r#"{"Limit":2,"Holders":{"dead":true,"b":true}}"#,
@@ -172,20 +186,28 @@ mod tests {
             9,
         );
         let rows = [known, row("s/b", "", "b", 3), mine.clone()];
+        let dead = vec!["dead".to_owned()];
         assert_eq!(
-            entered(slot_state(&rows, "s/", "me", 2)),
+            slot_state(&rows, "s/", "me", 2, &[]),
+            SlotState::Abandoned(dead.clone())
+        );
+        assert_eq!(
+            entered(slot_state(&rows, "s/", "me", 2, &dead)),
             (r#"{"Limit":2,"Holders":{"b":true,"me":true}}"#.into(), 9)
         );
         assert_eq!(
-            slot_state(&rows, "s/", "me", 3),
+            slot_state(&rows, "s/", "me", 3, &[]),
             SlotState::Conflict,
             "another limit"
         );
-        assert_eq!(slot_state(&rows, "s/", "b", 2), SlotState::Held);
-        assert_eq!(slot_state(&rows, "s/", "dead", 2), SlotState::SessionEnded);
+        assert_eq!(slot_state(&rows, "s/", "b", 2, &[]), SlotState::Held);
+        assert_eq!(
+            slot_state(&rows, "s/", "dead", 2, &[]),
+            SlotState::SessionEnded
+        );
         let full = row("s/.lock", r#"{"Limit":1,"Holders":{"b":true}}"#, "", 9);
         assert_eq!(
-            slot_state(&[full, row("s/b", "", "b", 3), mine], "s/", "me", 1),
+            slot_state(&[full, row("s/b", "", "b", 3), mine], "s/", "me", 1, &[]),
             SlotState::Full
         );
         let (left, cas) = without_session(&rows, "s/", "b").unwrap();
@@ -198,9 +220,12 @@ mod tests {
             flags: 0,
             ..row("s/.lock", "{}", "", 9)
         };
-        assert_eq!(slot_state(&[foreign], "s/", "me", 1), SlotState::Conflict);
         assert_eq!(
-            slot_state(&[row("s/.lock", "no json", "", 9)], "s/", "me", 1),
+            slot_state(&[foreign], "s/", "me", 1, &[]),
+            SlotState::Conflict
+        );
+        assert_eq!(
+            slot_state(&[row("s/.lock", "no json", "", 9)], "s/", "me", 1, &[]),
             SlotState::Conflict
         );
     }
@@ -221,8 +246,10 @@ mod tests {
                 if let Some((bytes, at)) = &document {
                     rows.push(row("s/.lock", std::str::from_utf8(bytes).unwrap(), "", *at));
                 }
+                let mut stopped: Vec<String> = (0..6).map(|who| format!("c{who}")).collect();
+                stopped.retain(|name| !alive.contains(name));
                 match act {
-                    0 => if let SlotState::Free { document: new, .. } = slot_state(&rows, "s/", &name, limit) {
+                    0 => if let SlotState::Free { document: new, .. } = slot_state(&rows, "s/", &name, limit, &stopped) {
                         document = Some((new, index));
                     },
                     1 => if let Some((new, _)) = without_session(&rows, "s/", &name) { document = Some((new, index)); },

@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 use super::read_failures::ReadFailures;
 use super::session_lease::{Renewal, SessionLease};
 use crate::error::{Error, chain};
-use crate::registry::{Api, HeldPresence, KvPut, RegistryHandle};
+use crate::registry::{Api, HeldPresence, KvPut, KvRemove, RegistryHandle};
 use crate::retry::Backoff;
 use crate::watch::{BlockingQuery, QueryLoop, Update, leader_only};
 
@@ -163,10 +163,15 @@ pub enum Lost {
 
 /// A key that is released before the session ends, so that others need not wait for the lock delay.
 #[derive(Debug, Clone)]
-pub(super) struct HeldKey {
-    pub(super) key: String,
-    pub(super) value: Bytes,
-    pub(super) flags: u64,
+pub(super) enum HeldKey {
+    /// The key of a lock, which stays with this value.
+    Lock {
+        key: String,
+        value: Bytes,
+        flags: u64,
+    },
+    /// The key of a semaphore's contender, which no other session needs. It is deleted.
+    Contender(String),
 }
 
 struct Shared {
@@ -555,7 +560,7 @@ impl SessionTask {
                 && let Err(error) = self.release(held).await
             {
                 debug!(
-                    key = held.key,
+                    session = self.shared.id,
                     error = chain(&error),
                     "could not release lock"
                 );
@@ -580,14 +585,18 @@ impl SessionTask {
         );
     }
 
-    /// Unlocks a key. Returns whether the session held it.
     async fn release(&self, held: &HeldKey) -> Result<bool, Error> {
-        let release = KvPut {
-            flags: held.flags,
-            release: Some(self.shared.id.clone()),
-            ..KvPut::default()
-        };
         let api = self.registry.api();
-        api.kv_put(&held.key, held.value.clone(), &release).await
+        match held {
+            HeldKey::Lock { key, value, flags } => {
+                let release = KvPut {
+                    flags: *flags,
+                    release: Some(self.shared.id.clone()),
+                    ..KvPut::default()
+                };
+                api.kv_put(key, value.clone(), &release).await
+            }
+            HeldKey::Contender(key) => api.kv_delete(key, KvRemove::One).await,
+        }
     }
 }
