@@ -204,6 +204,59 @@ fn an_agent_that_loses_the_leader_writes_through_another_server() {
     assert_eq!(quorum["Voters"][0]["Node"], "", "names need a permission");
 }
 
+/// Closes the port between nodes at the leader.
+fn make_deaf(stage: &Stage, leader: usize) {
+    let address = text(&stage.api(leader).get("/v1/status/leader").json());
+    let (_, port) = address.split_once(':').expect("it has a port");
+    stage.lan.close_port(leader, port);
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_leader_that_no_server_reaches_hands_over_and_expires_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let stage = Stage::open(dir.path(), 3);
+    let servers = stage.servers();
+    let follower = servers[1];
+    register(stage.api(follower), "plain");
+    wait::until_true("the instance", LONG, || {
+        !stage.passing(follower, "plain").is_empty()
+    });
+
+    make_deaf(&stage, servers[0]);
+    for_two_ttls(stage.api(follower), "plain", || {
+        assert_ne!(stage.passing(follower, "plain"), [""; 0]);
+    });
+    stage.until_written(follower);
+    stage.until_written(stage.agent());
+    _ = problems::until_listed(stage.api(follower), "quorum", "2 of 3 voters");
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn such_a_leader_without_a_successor_stays_and_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut stage = Stage::open(dir.path(), 3);
+    let servers = stage.servers();
+    stage.nodes[servers[2]].process.kill();
+    register(stage.api(servers[0]), "silent");
+
+    make_deaf(&stage, servers[0]);
+    let leader = stage.api(servers[0]);
+    _ = problems::until_listed(leader, "leader", "no other server can connect");
+    let end = Instant::now() + TTL + TTL / 5;
+    while Instant::now() < end {
+        assert_ne!(stage.passing(servers[0], "silent"), [""; 0]);
+        std::thread::sleep(TTL / 20);
+    }
+    stage.until_written(servers[0]);
+
+    stage.lan.open_all();
+    wait::until_true("the silent instance to expire", LONG, || {
+        stage.passing(servers[0], "silent").is_empty()
+    });
+}
+
 #[test]
 #[ignore = "needs root, ip and nft"]
 fn an_agent_without_udp_stays_alive_and_names_the_port() {

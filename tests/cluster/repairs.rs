@@ -15,7 +15,7 @@ const QUICK: &str = r#"{"autopilot": {"server_stabilization_time": "1s"}}"#;
 const PATIENT: &str = r#"{"performance": {"raft_multiplier": 5}}"#;
 
 /// Three servers that start a cluster together, and keep their ports at a restart.
-fn three_servers(dir: &Path, names: [&str; 3]) -> [Member; 3] {
+pub(crate) fn three_servers(dir: &Path, names: [&str; 3]) -> [Member; 3] {
     three_servers_with(dir, names, QUICK)
 }
 
@@ -141,6 +141,16 @@ fn an_empty_server_with_bootstrap_joins_the_cluster_or_both_report_the_split() {
     }
     assert!(!run(&servers[0], "status").0 && !run(&servers[1], "status").0);
     until_written(&servers[1]);
+
+    // Its empty registry would be a wrong result, and a write there would be lost.
+    let wiped = servers[0].http;
+    wait::until_true("the empty server to stop serving", LONG, || {
+        wiped.get("/v1/kv/kept?stale").status == 500
+    });
+    let refused = wiped.put("/v1/kv/lost", "x");
+    assert_eq!(refused.status, 500);
+    assert!(refused.text().contains("has lost its data"));
+    assert_eq!(wiped.get("/v1/status/leader").json(), "");
 
     servers[0].process.kill();
     fs::remove_dir_all(dir.path().join("s1")).unwrap();

@@ -115,6 +115,14 @@ impl Lan {
         }
     }
 
+    /// Drops the packets from all hosts to a TCP port of one. Its own connections go on.
+    pub fn close_port(&self, host: usize, port: &str) {
+        self.nft(
+            host,
+            &format!("add rule inet wall input tcp dport {port} drop"),
+        );
+    }
+
     /// Lets all packets through again.
     pub fn open_all(&self) {
         for host in 0..self.hosts.len() {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use callboard::http::ApiResponse;
 use callboard_common::private_files;
-use callboard_common::responses::datacenters::RestoreEffect;
+use callboard_common::responses::datacenters::{REPLACED, RestoreEffect};
 use callboard_proto::api::meta::INDEX;
 use callboard_registry::snapshot::{SnapshotMeta, verify};
 use callboard_registry::{PIECE_MAX, RESTORE_MAX};
@@ -44,7 +44,7 @@ pub(crate) struct Snapshot {
 enum SnapshotCommand {
     /// Save the registry to a file
     Save(Saved),
-    /// Replace the whole registry by the contents of a file
+    /// Turn keys, rules and services back to the contents of a file
     Restore(Restore),
     /// Verify a file and show its metadata
     Inspect(Inspect),
@@ -181,11 +181,11 @@ async fn save(flags: Saved) -> CommandResult {
 
 #[derive(Debug, Args)]
 struct Restore {
-    /// Only show what linked datacenters would lose
+    /// Only show what would be lost, and what would stay
     #[arg(long)]
     dry_run: bool,
-    /// With linked datacenters, also bring back the tokens, policies and roles that were deleted
-    /// since, and lift later denials
+    /// Also bring back the tokens, policies and roles that were deleted or changed since, and lift
+    /// later denials
     #[arg(long)]
     revive: bool,
     #[command(flatten)]
@@ -194,8 +194,8 @@ struct Restore {
     saved: Saved,
 }
 
-/// Runs `snapshot restore`: verifies the file, shows what linked datacenters would lose, asks for
-/// confirmation, and sends the file to the servers.
+/// Runs `snapshot restore`: verifies the file, shows what would be lost, asks for confirmation,
+/// and sends the file to the servers.
 async fn restore(
     Restore {
         dry_run,
@@ -208,54 +208,55 @@ async fn restore(
     let Verified { file, .. } = verified(&saved.file)?;
     let api = saved.client.api()?;
 
-    // A single datacenter has no links that could lose anything.
-    let datacenters: Vec<String> = api
-        .json(DOING, Target::new("/v1/catalog/datacenters"))
-        .await?;
-    if dry_run || datacenters.len() > 1 {
-        let answer = upload(&api, &file, Target::new("/v1/snapshot/check"), "checking").await?;
-        print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
-    }
+    let target = |path| Target::new(path).flag("revive", revive);
+    let answer = upload(&api, &file, target("/v1/snapshot/check"), "checking").await?;
+    print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
     if dry_run {
         return print_line("Nothing was restored").map(|()| 0);
     }
 
     consent.on_terminal(&format!(
-        "Replace all services, keys and tokens by those of {}?",
+        "Replace all keys and rules by those of {}?",
         saved.file.display()
     ))?;
-    success(
-        DOING,
-        upload(
-            &api,
-            &file,
-            Target::new("/v1/snapshot").flag("revive", revive),
-            "restoring",
-        )
-        .await?,
-    )?;
+    let answer = upload(&api, &file, target("/v1/snapshot"), "restoring").await?;
+    let replaced = answer.headers.get(REPLACED).cloned();
+    success(DOING, answer)?;
+    if let Some(place) = replaced {
+        let place = String::from_utf8_lossy(place.as_bytes());
+        print_line(format!("To undo this, restore {place}"))?;
+    }
     print_line("Restored snapshot").map(|()| 0)
 }
 
 fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
-    effect
-        .lost
-        .iter()
-        .try_for_each(|entry| print_line(format!("Lost in this datacenter: {entry}")))?;
+    if effect.is_foreign {
+        print_line(
+            "The snapshot does not name this cluster: all of its tokens become valid here, even \
+             deleted ones",
+        )?;
+    }
+    for entry in &effect.lost {
+        print_line(format!("Lost in this datacenter: {entry}"))?;
+    }
+
     let fate = if revives {
         "Undone"
     } else {
         "Stays in effect without -revive"
     };
-    effect
-        .still_revoked
-        .iter()
-        .try_for_each(|change| print_line(format!("{fate}: {change}")))?;
-    for name in effect.kept_in.iter().filter(|_| !effect.lost.is_empty()) {
+    for change in &effect.still_revoked {
+        print_line(format!("{fate}: {change}"))?;
+    }
+    for name in &effect.kept_in {
         print_line(format!(
             "{name} keeps what is lost, and stops replicating until you choose; see callboard \
              status"
         ))?;
+    }
+
+    if !effect.can_be_undone {
+        print_line("This server saves no snapshots, so the restore cannot be undone")?;
     }
     Ok(())
 }

@@ -7,16 +7,18 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant};
 
 use callboard_common::private_files;
 use callboard_common::tls::issue::Issued;
+use callboard_common::tls::{Certificate, Validity};
 use callboard_proto::NodeName;
 use callboard_proto::backoff;
 use rcgen::KeyPair;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::acl;
 use crate::handle::Cluster;
 use crate::rpc::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
 use crate::rpc::{RpcClient, RpcTls, decode, encode};
@@ -77,9 +79,7 @@ impl AutoEncrypt {
     /// Requests one while there is none or its renewal is due, and otherwise polls whether its root
     /// CA is still the active one.
     async fn keep(&self, cluster: &Cluster) {
-        // The root of the present certificate, and when to renew it. Certificates expire by the
-        // wall clock, which also runs while a host is suspended.
-        let mut held: Option<(String, SystemTime)> = None;
+        let mut held: Option<Held> = None;
         // Each reason for a failure is logged once, until a request succeeds.
         let mut logged = Vec::new();
         let mut attempt = 1_u32;
@@ -102,19 +102,16 @@ impl AutoEncrypt {
             };
 
             // A certificate that is due counts as none, so that the server issues a new one.
-            held = held.filter(|(_, renew_at)| SystemTime::now() < *renew_at);
+            held = held.filter(Held::is_fresh);
             match self
-                .ask(cluster, server, held.as_ref().map(|(root, _)| root.clone()))
+                .ask(cluster, server, held.as_ref().map(|it| it.root.clone()))
                 .await
             {
                 Ok(None) => logged.clear(),
-                Ok(Some(AgentCertificate {
-                    root, renew_after, ..
-                })) => {
+                Ok(Some(issued)) => {
+                    let renew_after = issued.renew_after;
                     info!(%server, ?renew_after, "received a certificate from the servers");
-                    held = SystemTime::now()
-                        .checked_add(renew_after)
-                        .map(|renew_at| (root, renew_at));
+                    held = Held::new(issued);
                     logged.clear();
                 }
                 Err(error) if logged.contains(&error.to_string()) => {}
@@ -189,5 +186,30 @@ impl AutoEncrypt {
             .interfaces
             .iter()
             .try_for_each(|tls| tls.present(issued))?)
+    }
+}
+
+/// The certificate that this agent presents.
+struct Held {
+    root: String,
+    certificate: Certificate,
+    renew_at: Instant,
+}
+
+impl Held {
+    fn new(issued: AgentCertificate) -> Option<Held> {
+        Some(Held {
+            certificate: Certificate::from_pem(&issued.chain)?,
+            renew_at: Instant::now().checked_add(issued.renew_after)?,
+            root: issued.root,
+        })
+    }
+
+    /// The dates count too: the host may have been suspended, or the clock of the server wrong.
+    fn is_fresh(&self) -> bool {
+        let validity = self
+            .certificate
+            .validity(acl::now().as_secs().cast_signed());
+        Instant::now() < self.renew_at && validity == Validity::Valid
     }
 }

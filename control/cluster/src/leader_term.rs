@@ -13,6 +13,7 @@ use callboard_registry::{Command, Outcome, Registry};
 use futures_util::future::try_join;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::Clock;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo};
 use crate::handle::Cluster;
@@ -104,9 +105,7 @@ impl LeaderTerm {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        if self.cluster.is_diverged() {
-            return Err(Error::Diverged);
-        }
+        self.cluster.ensure_serving()?;
         #[cfg(feature = "bugs")]
         if callboard_consensus::bugs::Bug::StaleExpiry.is_on() {
             let writes = commands.iter().map(|it| self.cluster.propose(it.clone()));
@@ -154,7 +153,7 @@ impl LeaderTerm {
         term_as_leader(&self.cluster.status.borrow()) != Some(self.number)
     }
 
-    /// The last pause of this process up to `now`, which is the present time.
+    /// The last time in which this node could not hear, up to `now`, which is the present time.
     #[must_use]
     pub fn last_pause(&self, now: Instant) -> Option<Pause> {
         #[cfg(feature = "bugs")]
@@ -164,7 +163,7 @@ impl LeaderTerm {
         self.cluster.shared.pauses.last_pause(now)
     }
 
-    /// Whether this process was paused so recently that its clients may not have returned. Nothing
+    /// Whether this node could not hear so recently that its clients may not have returned. Nothing
     /// may then be removed for its absence.
     #[must_use]
     pub fn has_just_resumed(&self) -> bool {
@@ -183,6 +182,10 @@ impl LeaderTerm {
     #[must_use]
     pub fn hub(&self) -> &Hub {
         self.cluster.hub()
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        self.cluster.clock()
     }
 
     pub(crate) fn status(&self) -> Status {

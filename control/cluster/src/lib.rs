@@ -16,6 +16,7 @@
 //! - A command is written only if every node that receives the log has stated that it reads it.
 //! - After a change of the voters, those that respond are a majority: `membership/gate.rs`.
 //! - A duty of the leader writes through a [`LeaderTerm`], and so only in the term that decided.
+//! - Silence counts against a client only while the leader runs and can hear: `pauses.rs`.
 //! - Raft and gossip run in a runtime of their own, so that no request delays a heartbeat.
 //!
 //! # The way of a write
@@ -31,7 +32,7 @@
 //! Each module imports only those before it.
 //!
 //! 1. `error`, `identity`, `tasks`, `timings`: helpers.
-//! 2. `pauses`, `ttl_timers`, `watch`: pauses of this process, timers, and blocked readers.
+//! 2. `clock`, `pauses`, `ttl_timers`, `watch`: the time of day, pauses, timers, and blocked readers.
 //! 3. `descriptors`, `client_connections`, `refusals`, `sockets`, `http2`: connections.
 //! 4. `tls`, `tokens`: the certificates and the tokens of this node.
 //! 5. `gossip`, `join_command`: which nodes are up.
@@ -51,6 +52,7 @@
 //! | excerpt | the rows of the registry that one client agent holds |
 //! | observer | a client agent that has an excerpt, and receives no log |
 //! | diverged | a node whose registry differs from the leader's, although their logs agree |
+//! | displaced | a server that has lost its data, and began a cluster beside its former one |
 //! | cut off | a server that has had no leader for longer than an election takes |
 //! | detour | the way to the leader through another server |
 //! | duty | a background task whose end is a failure of the node |
@@ -60,6 +62,7 @@ pub mod acl;
 mod agent;
 pub mod auto_encrypt;
 pub mod client_connections;
+mod clock;
 mod comparison;
 pub mod descriptors;
 mod error;
@@ -94,6 +97,7 @@ pub mod watch;
 mod write;
 
 pub use callboard_consensus::long_work;
+pub use clock::{Clock, TimeOfDay};
 pub use error::Error;
 pub use gossip::allowed_networks::only_from;
 pub use gossip::{

@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::acl::SharedTokens;
+use crate::clock::Clock;
 use crate::comparison;
 use crate::feed::state::Feed;
 use crate::feed::stored::Stored;
@@ -35,7 +36,7 @@ use crate::membership::cluster_id::IdFile;
 use crate::membership::peer_releases::PeerReleases;
 use crate::membership::recovery;
 use crate::membership::{
-    bootstrap, cluster_id, coordinates, join, known_members, reconcile, stored,
+    bootstrap, cluster_id, coordinates, hearing, join, known_members, reconcile, stored,
 };
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::pauses::PauseDetector;
@@ -46,6 +47,7 @@ use crate::timings::Timings;
 use crate::upkeep::cut_off;
 use crate::upkeep::detour_search;
 use crate::upkeep::hanging_log;
+use crate::upkeep::lock_delays;
 use crate::upkeep::operator_log;
 use crate::upkeep::outdated;
 use crate::upkeep::size_monitor;
@@ -54,7 +56,6 @@ use crate::watch::Hub;
 use crate::write::batch;
 use crate::write::forwarded::ForwardedWrites;
 use crate::write::leader_forwarding::Forwarder;
-use crate::write::lock_delay::LockDelays;
 use crate::write::machine::RegistryMachine;
 use crate::write::outcomes::WriteOutcomes;
 use crate::write::quota::Quota;
@@ -164,10 +165,13 @@ impl Cluster {
         // holds up.
         let shared = self.shared.clone();
         tasks.duty("pauses", async move {
-            shared.stop.run_until_cancelled(shared.pauses.run()).await;
+            let run = shared.pauses.run(&shared.clock);
+            shared.stop.run_until_cancelled(run).await;
         });
 
         if self.is_server() {
+            tasks.duty("hearing", hearing::run(self.clone(), stop()));
+            tasks.duty("lock delays", lock_delays::run(self.clone(), stop()));
             tasks.duty("registry size", size_monitor::run(self.clone(), stop()));
             tasks.duty(
                 "stalled restores",
@@ -230,7 +234,6 @@ struct OpenLog {
     feed: Option<Arc<Feed>>,
     registry: Arc<ArcSwap<Registry>>,
     hub: Hub,
-    lock_delays: LockDelays,
     outcomes: WriteOutcomes,
     hashes: Arc<StateHashes>,
 }
@@ -250,14 +253,8 @@ impl OpenLog {
         let (hub, waker) = Hub::new();
         tasks.duty("waking readers", waker);
         let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
-        let lock_delays = LockDelays::default();
         let outcomes = WriteOutcomes::default();
-        let machine = RegistryMachine::new(
-            registry.clone(),
-            hub.clone(),
-            lock_delays.clone(),
-            outcomes.clone(),
-        );
+        let machine = RegistryMachine::new(registry.clone(), hub.clone(), outcomes.clone());
         let hashes = machine.hashes.clone();
         let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
 
@@ -284,12 +281,8 @@ impl OpenLog {
         } else {
             // If an operator has left a `peers.json` after a lost quorum, the recovery applies the
             // log to a machine of its own, which no reader sees.
-            let scratch = RegistryMachine::new(
-                Arc::default(),
-                hub.clone(),
-                LockDelays::default(),
-                WriteOutcomes::default(),
-            );
+            let scratch =
+                RegistryMachine::new(Arc::default(), hub.clone(), WriteOutcomes::default());
             recovery::recover(&raft_options, scratch).await?;
             let start = Raft::start(raft_options, machine, Some(Arc::new(client.clone())));
             run_in(runtime, Box::pin(start)).await?
@@ -301,7 +294,6 @@ impl OpenLog {
             feed,
             registry,
             hub,
-            lock_delays,
             outcomes,
             hashes,
         })
@@ -322,15 +314,13 @@ impl OpenLog {
             self.outcomes,
             leader_wait,
             self.feed,
+            gossip.displaced_by(),
         );
         let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
         shared
             .tasks
             .duty("writes", batch::run(forwarder.clone(), received));
         let read_barriers = ReadBarriers::start(&forwarder, consensus_tasks);
-
-        // Not before the replay of the log has ended: the locks in it were lost long ago.
-        self.lock_delays.record_while_leading(status.clone());
 
         Cluster {
             forwarder,
@@ -339,7 +329,6 @@ impl OpenLog {
             hub: self.hub,
             proposals,
             status,
-            lock_delays: self.lock_delays,
             gossip,
             shared,
         }
@@ -443,6 +432,7 @@ fn shared_state(
         health_history: HealthHistory::default(),
         events: Mutex::new(Some(events)),
         pauses: PauseDetector::default(),
+        clock: Clock::default(),
         quota: Quota::default(),
         commit_timings: Timings::default(),
         forwarded_writes: ForwardedWrites::default(),

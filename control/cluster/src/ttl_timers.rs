@@ -136,11 +136,6 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
             .is_some_and(|deadline| deadline.expired)
     }
 
-    /// Whether there is a timer for the key, running or fired.
-    pub(crate) fn contains(&self, key: &K) -> bool {
-        self.by_key.contains_key(key)
-    }
-
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()

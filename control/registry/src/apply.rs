@@ -67,8 +67,8 @@ impl Registry {
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Acme(command) => self.apply_acme(command, &mut change),
             Command::Noted(command, note) => {
-                // A note only concerns the history of keys and config entries. It is applied after
-                // the inner command, because a new version needs the raised index.
+                // A note is applied after the inner command, because a new version in the history
+                // needs the raised index.
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);
                 self.apply_note(note, before, change.touched);

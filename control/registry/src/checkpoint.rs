@@ -1,9 +1,10 @@
 //! A whole registry as bytes, and back.
 //!
 //! The bytes depend on the state only: two replicas at the same index write the same bytes. Only
-//! rows are written; indexes over them are rebuilt. The history and the details of rows follow
-//! them. Only the newest format is written; `stored` lists the parts that the others lack.
+//! rows are written; indexes over them are rebuilt. The history, the details of rows and the
+//! lock delays follow them. Only the newest format is written; `stored` lists the parts that the others lack.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use imbl::OrdMap;
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::appendix;
 use crate::command::{Hidden, QueryBody, value_bytes};
 use crate::decoder::Decoder;
 use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
@@ -25,8 +27,8 @@ use crate::state::Registry;
 use crate::stored::checkpoint_parts::{OLDEST_FORMAT, Part};
 use crate::table::{
     AclRows, AclTables, AcmeRow, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows,
-    CoordinateTable, DecisionRow, KvKey, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow,
-    SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+    CoordinateTable, DecisionRow, KvKey, LockDelay, MeshRows, MeshTable, QueryRow, RecentKeys,
+    ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, which is [`CommonRows`] and each [`Part`].
@@ -85,6 +87,17 @@ struct CommonRows {
     autopilot: Option<AutopilotRow>,
     coordinates: CoordinateRows,
     mesh: MeshRows,
+}
+
+/// The named fields at the end.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Appendix {
+    /// They are read apart, because serde would hold a copy of flattened fields.
+    #[serde(flatten, skip_deserializing)]
+    details: DetailList,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lock_delays: BTreeMap<Text, LockDelay>,
 }
 
 /// Writes the same bytes as serde's default, but each value in one piece.
@@ -367,13 +380,20 @@ impl Registry {
         self.write_agreed_state(to)?;
         self.write_history(to)?;
 
-        let mut details = Vec::new();
-        self.append_details(&mut details);
-        Ok(to.write_all(&details)?)
+        let mut fields = Appendix {
+            lock_delays: self.lock_delays.clone().into_iter().collect(),
+            ..Appendix::default()
+        };
+        self.list_details(&mut fields.details);
+        let mut bytes = Vec::new();
+        if fields != Appendix::default() {
+            appendix::append(&mut bytes, &fields);
+        }
+        Ok(to.write_all(&bytes)?)
     }
 
-    /// Writes the state that all servers agree on, and compare by its hash. A stored history and
-    /// the stored details of rows may differ between servers.
+    /// Writes the state that all servers agree on, and compare by its hash. A stored history,
+    /// the stored details of rows and the lock delays may differ between servers.
     ///
     /// # Errors
     /// When writing fails.
@@ -499,7 +519,11 @@ impl Registry {
                 let index = from.value()??;
                 registry.history.forgets_after = (index != FORGETS_NOTHING).then_some(index);
             }
-            registry.read_details(&from.rest()?);
+
+            let rest = from.rest()?;
+            registry.read_details(&rest);
+            let fields: Appendix = appendix::take(&rest).0.unwrap_or_default();
+            registry.lock_delays = fields.lock_delays.into_iter().collect();
         }
 
         registry.verify().map_err(CheckpointError::Inconsistent)?;

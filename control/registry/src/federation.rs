@@ -59,6 +59,11 @@ impl Registry {
         }
     }
 
+    /// Every intention that denies.
+    pub fn denials(&self) -> impl Iterator<Item = FactKey> {
+        self.config.rows.values().flat_map(denials)
+    }
+
     fn intentions_entry(&self, destination: &str) -> Option<&ServiceIntentions> {
         if let ConfigEntry::Intentions(entry) = &*self.config(INTENTIONS, destination)?.entry {
             Some(entry)
@@ -205,7 +210,7 @@ impl Registry {
     }
 
     /// Writes an intention that denies a source, in place of any other for that source.
-    fn deny(
+    pub(crate) fn deny(
         &mut self,
         destination: &str,
         source: &str,

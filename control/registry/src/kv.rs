@@ -55,6 +55,10 @@ impl Registry {
                 if self.kv_changed(&key) > seen {
                     return Outcome::Conflict;
                 }
+                // A leader that keeps no rows for delays has let this one pass.
+                if self.lock_delays.remove(&key).is_some() {
+                    change.touched.add(Topic::LockDelays);
+                }
                 holder = session;
                 lock_index += 1;
             }
@@ -90,7 +94,7 @@ impl Registry {
     }
 
     /// Writes a row, and keeps the total size and the table of locks in step.
-    fn put_entry(&mut self, entry: KvEntry) {
+    pub(crate) fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
         self.kv_bytes += key_size(&entry);
         self.recent_keys

@@ -26,7 +26,7 @@
 //! | --- | --- |
 //! | `row`, [`appendix`] | instances and checks in memory; the fields that rows and messages gain |
 //! | `node`, `catalog`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
-//! | `kv`, `session`, `txn`, `history` | keys, locks, transactions and earlier versions |
+//! | `kv`, `session`, `lock_delay`, `txn`, `history` | keys, locks, transactions and earlier versions |
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
 //! | `release`, `bridge` | guarded releases of services; a move from Consul |
@@ -68,6 +68,7 @@ mod global;
 mod history;
 mod invariants;
 mod kv;
+mod lock_delay;
 mod mesh;
 mod node;
 pub mod prepared_query;
@@ -100,8 +101,8 @@ pub use command::{
     GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, LedgerEntry, LedgerPage, MeshWrite,
     Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Note, OLDEST_COMMANDS,
     Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX,
-    Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, RowVerb, Subject,
-    Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, commands_needed, entry_beginning,
+    Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, Restoring, RowVerb,
+    Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, commands_needed, entry_beginning,
     known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
@@ -120,7 +121,7 @@ pub use state::Registry;
 pub use stored::OLDEST_PEER;
 pub use table::{
     AcmeRow, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
-    QueryRow, ServiceRow, Spool, StoredPiece, Version,
+    LockDelay, QueryRow, ServiceRow, Spool, StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};
 pub use topic_size::is_many;

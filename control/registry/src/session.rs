@@ -2,8 +2,8 @@
 //!
 //! A session ends when it is destroyed (by its owner, or by the leader after its TTL), when its
 //! node is removed, or when a check that it depends on is removed or becomes critical. The session
-//! and all its locks end at the same index. TTLs and lock delays are enforced elsewhere, because
-//! the registry has no clock.
+//! and all its locks end at the same index. TTLs are enforced elsewhere, because the registry has no
+//! clock.
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use imbl::ordmap::DiffItem;
 
 use crate::command::{Outcome, Refusal};
 use crate::state::{Change, Registry};
+use crate::table::LockDelay;
 use crate::topic::Topic;
 
 /// A difference between the sessions of two states.
@@ -31,29 +32,42 @@ impl Registry {
         mut session: SessionRow,
         change: &mut Change<'_>,
     ) -> Outcome {
-        let node = session.node.folded();
         if self.sessions.contains_key(&session.id) {
             return Outcome::Refused(Refusal::DuplicateSession(session.id));
         }
-        if !self.nodes.contains_key(&node) {
-            return Outcome::Refused(Refusal::MissingNode);
-        }
-        for id in session.node_checks.iter().chain(&session.service_checks) {
-            match self.check(&node, id.as_str()) {
-                None => return Outcome::Refused(Refusal::MissingCheck(id.clone())),
-                Some(check) if check.status == CheckStatus::Critical => {
-                    return Outcome::Refused(Refusal::CriticalCheck(id.clone()));
-                }
-                Some(_) => {}
-            }
+        if let Err(refusal) = self.check_dependencies(&session) {
+            return Outcome::Refused(refusal);
         }
 
         session.created = change.at;
         session.modified = change.touch(Topic::Sessions);
         self.table_indexes.sessions = change.at;
-        self.sessions_on.insert((node, session.id.clone()));
-        self.sessions.insert(session.id.clone(), Arc::new(session));
+        self.insert_session(Arc::new(session));
         Outcome::Done
+    }
+
+    /// Refuses a session whose node or checks are missing or critical.
+    pub(crate) fn check_dependencies(&self, session: &SessionRow) -> Result<(), Refusal> {
+        let node = session.node.folded();
+        if !self.nodes.contains_key(&node) {
+            return Err(Refusal::MissingNode);
+        }
+        for id in session.node_checks.iter().chain(&session.service_checks) {
+            match self.check(&node, id.as_str()) {
+                None => return Err(Refusal::MissingCheck(id.clone())),
+                Some(check) if check.status == CheckStatus::Critical => {
+                    return Err(Refusal::CriticalCheck(id.clone()));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn insert_session(&mut self, session: Arc<SessionRow>) {
+        self.sessions_on
+            .insert((session.node.folded(), session.id.clone()));
+        self.sessions.insert(session.id.clone(), session);
     }
 
     /// Ends a session and releases its locks. An unknown session has already ended.
@@ -70,7 +84,10 @@ impl Registry {
         let held: Vec<Text> = self.locked_by(id).cloned().collect();
         for key in held {
             if !session.lock_delay.is_zero() {
-                change.touched.lose(key.clone(), session.lock_delay());
+                let length = session.lock_delay();
+                let since = change.touch(Topic::LockDelays);
+                self.lock_delays
+                    .insert(key.clone(), LockDelay { length, since });
             }
             match session.behavior {
                 SessionBehavior::Release => self.unlock(&key, change),

@@ -44,6 +44,9 @@ pub struct SnapshotMeta {
     pub format: u8,
     /// The API version of the node that wrote the snapshot.
     pub version: String,
+    /// The id of the cluster that saved it; empty if it is not known.
+    #[serde(default)]
+    pub cluster: String,
 }
 
 /// Why an archive is rejected. Nothing was changed.
@@ -80,7 +83,12 @@ pub enum SnapshotError {
 ///
 /// # Errors
 /// When writing fails.
-pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
+pub fn write(
+    registry: &Registry,
+    version: &str,
+    cluster: &str,
+    to: &mut dyn Write,
+) -> Result<(), SnapshotError> {
     // The pieces of an unfinished restore are no part of a backup.
     let registry = Registry {
         staged: None,
@@ -100,6 +108,7 @@ pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(
         size,
         format,
         version: version.to_owned(),
+        cluster: cluster.to_owned(),
     };
     let meta = encode_meta(&meta)?;
 
@@ -370,7 +379,7 @@ mod tests {
 
     fn write(registry: &Registry, version: &str) -> Result<Vec<u8>, SnapshotError> {
         let mut archive = Vec::new();
-        super::write(registry, version, &mut archive).map(|()| archive)
+        super::write(registry, version, "", &mut archive).map(|()| archive)
     }
 
     struct Unpacked {

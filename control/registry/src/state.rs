@@ -12,8 +12,8 @@ use crate::command::PrimaryRow;
 use crate::row::{CheckRow, InstanceRow};
 use crate::table::{
     AclTables, AcmeRow, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
-    DecisionRow, Federation, HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ReleaseTable,
-    ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable, QueryTable, RecentKeys,
+    ReleaseTable, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -41,6 +41,8 @@ pub struct Registry {
     pub(crate) sessions_on: OrdSet<(NodeName, Text)>,
     /// The keys locked by each session.
     pub(crate) locks: OrdSet<(Text, Text)>,
+    /// By key. Not part of the agreed state, because a release may lack them.
+    pub(crate) lock_delays: OrdMap<Text, LockDelay>,
     pub(crate) tombstones: Tombstones,
     pub(crate) config: ConfigTable,
     pub(crate) releases: ReleaseTable,

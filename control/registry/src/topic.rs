@@ -1,7 +1,6 @@
 //! The topics that readers can wait on.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
@@ -30,6 +29,8 @@ pub enum Topic {
     CaSerial,
     /// Any session.
     Sessions,
+    /// Any lock delay.
+    LockDelays,
     /// A table of access control.
     Acl(AclTopic),
     /// Any prepared query.
@@ -61,14 +62,13 @@ impl Topic {
     ];
 }
 
-/// The topics changed by a batch of commands, and the locks lost when their sessions ended.
+/// The topics changed by a batch of commands.
 #[derive(Debug, Clone, Default)]
 pub struct ChangedTopics {
     topics: BTreeSet<Topic>,
     /// The topics of single keys. They seldom repeat, so sorting them would cost more than it
     /// saves.
     keys: Vec<Topic>,
-    lost: Vec<(Text, Duration)>,
     replaced: bool,
 }
 
@@ -81,23 +81,11 @@ impl ChangedTopics {
         }
     }
 
-    /// Adds a key whose lock was lost with its session, and the lock delay.
-    pub fn lose(&mut self, key: Text, delay: Duration) {
-        self.lost.push((key, delay));
-    }
-
     /// Adds everything from another set.
     pub fn absorb(&mut self, other: ChangedTopics) {
         self.topics.extend(other.topics);
         self.keys.extend(other.keys);
-        self.lost.extend(other.lost);
         self.replaced |= other.replaced;
-    }
-
-    /// The keys whose locks were lost with their sessions, each with its lock delay.
-    #[must_use]
-    pub fn lost(&self) -> &[(Text, Duration)] {
-        &self.lost
     }
 
     /// The topics; that of a key may repeat.

@@ -30,6 +30,7 @@ impl Registry {
             | Topic::CaSerial
             | Topic::Autopilot
             | Topic::Decisions
+            | Topic::LockDelays
             | Topic::Primary
             | Topic::History => self.index(),
         }

@@ -37,6 +37,7 @@ impl Registry {
             | Topic::CaRoots
             | Topic::CaSerial
             | Topic::Autopilot
+            | Topic::LockDelays
             | Topic::Primary
             | Topic::Bridge
             | Topic::Acme(_)

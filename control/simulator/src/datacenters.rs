@@ -11,7 +11,7 @@ use callboard_consensus::Options;
 use callboard_proto::acl::rows::Sources;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
-use callboard_registry::{AclCommand, Command, GlobalKey, Piece, Registry, Write};
+use callboard_registry::{AclCommand, Command, GlobalKey, Piece, Registry, Restoring, Write};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -264,7 +264,11 @@ async fn restore(node: Arc<Node>, state: Arc<Registry>) {
     let restored = async {
         let mut restore = Restore::begin(&at.cluster, bytes.len() as u64).await?;
         restore.add(Piece(bytes.into())).await?;
-        restore.finish().await
+        let how = Restoring {
+            is_own: fastrand::bool(),
+            revives: false,
+        };
+        restore.finish(how).await
     };
     let result = at.answer(Duration::from_secs(10), restored).await;
     info!(node = %node.ip, ?result, "restore");

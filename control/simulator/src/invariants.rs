@@ -108,9 +108,10 @@ impl Invariants {
                 "a blocked reader of {name} was not woken"
             );
 
-            // All servers must have the same registry at the same index. A restore in progress is
-            // exempt, because its pieces arrive without a new index.
-            if registry.restore_progress().is_none() {
+            // All servers must have the same registry at the same index. A restore in progress and
+            // lock delays are exempt, because pieces arrive and delays end without a new index.
+            let has_delays = registry.lock_delays_since(&Registry::default()).count() > 0;
+            if registry.restore_progress().is_none() && !has_delays {
                 let content = checkpoint(&registry);
                 let known = self
                     .contents

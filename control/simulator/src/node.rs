@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::acl::SharedTokens;
+use callboard_cluster::acl::{self, SharedTokens};
 use callboard_cluster::identity::Identity;
 use callboard_cluster::links::{LinkOptions, Links};
 use callboard_cluster::{
@@ -103,6 +103,7 @@ pub(crate) struct Process {
     pub(crate) local: LocalState,
     pub(crate) sessions: Sessions,
     pub(crate) checks: Checks,
+    pub(crate) authority: Authority,
     pub(crate) replication: Option<Replication>,
     pub(crate) dead: CancellationToken,
     is_paused: watch::Receiver<bool>,
@@ -112,6 +113,18 @@ pub(crate) struct Process {
 
 fn ip(datacenter: u8, number: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, (datacenter - 1) * 100 + number])
+}
+
+/// The CA of a server. A run with two datacenters does not exercise it, so it is off there.
+fn authority(cluster: &Cluster, setup: &Setup) -> Authority {
+    let options = AuthorityOptions {
+        datacenter: cluster.local_member().datacenter.as_str().into(),
+        primary: "dc1".into(),
+        enabled: setup.datacenter.is_none(),
+        default_action: Action::Allow,
+        first: std::iter::empty().collect(),
+    };
+    Authority::new(cluster.clone(), options)
 }
 
 impl Node {
@@ -233,12 +246,15 @@ impl Node {
         });
         tokio::spawn(check::watch(checks.clone(), dead.clone()));
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
+        let expiry = acl::delete_expired_tokens(cluster.clone(), dead.clone());
+        tokio::spawn(expiry);
+        let authority = authority(&cluster, setup);
         let (identity, local) = self.take_part(&cluster, dead).await;
 
         // The datacenters have the numbers 1 and 2, so `3 - own` is the other one.
         let replication = setup
             .datacenter
-            .map(|own| self.link(&cluster, setup, 3 - own, dead));
+            .map(|own| self.link(&cluster, &authority, setup, 3 - own, dead));
 
         let process = Arc::new(Process {
             cluster: cluster.clone(),
@@ -248,6 +264,7 @@ impl Node {
             replication,
             dead: dead.clone(),
             checks,
+            authority,
             is_paused: self.is_paused.subscribe(),
             watched: 0.into(),
         });
@@ -306,6 +323,7 @@ impl Node {
     fn link(
         &self,
         cluster: &Cluster,
+        authority: &Authority,
         setup: &Setup,
         other: u8,
         dead: &CancellationToken,
@@ -330,25 +348,8 @@ impl Node {
         };
         let links = Links::new(cluster.clone(), options);
 
-        // `Replication` must be given access control and a CA. A run exercises neither, so both are
-        // off.
         let acl = no_access_control();
-        let datacenter = links.own().into();
-        let primary = "dc1".into();
-        let first = std::iter::empty().collect();
-        let mesh = AuthorityOptions {
-            datacenter,
-            primary,
-            enabled: false,
-            default_action: Action::Allow,
-            first,
-        };
-        let replication = Replication::new(
-            cluster.clone(),
-            links.clone(),
-            acl,
-            Authority::new(cluster.clone(), mesh),
-        );
+        let replication = Replication::new(cluster.clone(), links.clone(), acl, authority.clone());
 
         tokio::spawn(
             links

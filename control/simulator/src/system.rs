@@ -42,7 +42,13 @@ pub(crate) fn set_elapsed(elapsed: Duration) {
 
 /// Sets the time of day to within an hour of the right one.
 pub(crate) fn step_wall_clock() {
-    WALL.set(START - Duration::from_secs(3600) + Duration::from_secs(fastrand::u64(..7200)));
+    set_wall_clock_ahead(fastrand::i64(-3600..3600));
+}
+
+/// Sets the time of day so many seconds ahead of the right one.
+pub(crate) fn set_wall_clock_ahead(seconds: i64) {
+    let wrong = START.as_secs().saturating_add_signed(seconds);
+    WALL.set(Duration::from_secs(wrong));
 }
 
 /// A random number of milliseconds.

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::time::Duration;
 
 use callboard_node::scheduled_snapshots::Schedule;
@@ -51,24 +52,27 @@ pub(super) fn audit_log(keys: &AuditLogKeys, warnings: &mut Vec<String>) -> Opti
 
 pub(super) fn schedule(
     keys: &SnapshotKeys,
+    server_data_dir: Option<&Path>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Schedule>, ConfigError> {
-    if keys.directory.is_none() && *keys != SnapshotKeys::default() {
-        warnings.push("snapshots has no effect without snapshots.directory".to_owned());
+    let directory = match &keys.directory {
+        Some(given) => Some(given.clone()).filter(|path| !path.as_os_str().is_empty()),
+        None => server_data_dir.map(|data_dir| data_dir.join("snapshots")),
+    };
+    if keys.directory.is_none() && directory.is_none() && *keys != SnapshotKeys::default() {
+        warnings.push("snapshots has no effect without a server's data directory".to_owned());
     }
+
     let interval = time(
         "snapshots.interval",
         keys.interval,
         Duration::from_secs(3600),
     )?;
-    let directory = keys
-        .directory
-        .clone()
-        .filter(|path| !path.as_os_str().is_empty());
     Ok(directory.map(|directory| Schedule {
         directory,
         interval,
         retain: keys.retain.unwrap_or(24),
+        is_beside_log: keys.directory.is_none(),
     }))
 }
 

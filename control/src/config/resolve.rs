@@ -118,6 +118,8 @@ pub(super) fn resolve(
     if data_dir.is_none() && !dev {
         return Err(ConfigError::NoDataDir);
     }
+    let server_data_dir = data_dir.as_deref().filter(|_| file.server.unwrap_or(dev));
+    let snapshots = super::history::schedule(&file.snapshots, server_data_dir, &mut warnings)?;
 
     let node_name = file.node_name.clone().or_else(|| host.name.clone());
     let node_name =
@@ -158,7 +160,7 @@ pub(super) fn resolve(
         history: super::history::limits(&file.history)?,
         audits_heartbeats: file.audit_log.heartbeats.unwrap_or(false),
         audit_log: super::history::audit_log(&file.audit_log, &mut warnings),
-        snapshots: super::history::schedule(&file.snapshots, &mut warnings)?,
+        snapshots,
         queries: QuerySettings::resolve(&file)?,
         scripts,
         scripts_local,

@@ -420,7 +420,7 @@ keys! {
 
 keys! {
     pub(super) struct SnapshotKeys {
-        /// The directory. Setting it turns scheduled snapshots on.
+        /// The directory; `""` turns the snapshots off. Default: `snapshots` in the data directory.
         pub(super) directory: Option<PathBuf>,
         /// The time between two snapshots. Default: `"1h"`.
         pub(super) interval: Option<GoDuration>,

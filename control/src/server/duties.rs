@@ -161,7 +161,7 @@ impl Node {
             );
         }
         if api.acl.is_enabled() {
-            let expire = acl::delete_expired_tokens(self.cluster(), acl::now, self.stop());
+            let expire = acl::delete_expired_tokens(self.cluster(), self.stop());
             tasks.duty("token expiry", expire);
         }
         // Deletes the maintenance and weights of instances and nodes that have long been gone.

@@ -58,6 +58,7 @@ fn long_a_schedule_of_snapshots_in_the_settings_stays_as_it_is() {
     };
 
     assert!(render("config.log_json=true").contains("retain"));
+    assert!(render("snapshots.enabled=false").contains(r#"\"directory\": \"\""#));
     // A lower number than the server's default would delete snapshots.
     assert!(!render("config.snapshots.directory=/var/lib/callboard/own").contains("retain"));
 }

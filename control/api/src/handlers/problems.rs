@@ -78,7 +78,7 @@ fn examine<'a>(api: &'a Api, token: Option<&'a Secret>) -> BoxFuture<'a, Report>
 /// Reads the catalog from the registry. `None` leaves it to the API, which asks a server for a
 /// client agent, and otherwise says why this node or this token cannot read it.
 async fn read_catalog(api: &Api, token: Option<&Secret>) -> Option<CatalogHealth> {
-    if api.cluster.is_client_agent() || api.cluster.is_diverged() {
+    if api.cluster.is_client_agent() || api.cluster.ensure_serving().is_err() {
         return None;
     }
 
@@ -101,8 +101,9 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 pub(super) async fn for_metrics(api: Arc<Api>) -> Option<Arc<[Problem]>> {
     let cluster = &api.cluster;
     let own = Arc::clone(&api);
-    let lacks_leader =
-        cluster.is_server() && !cluster.is_diverged() && cluster.leader_address().is_empty();
+    let lacks_leader = cluster.is_server()
+        && cluster.ensure_serving().is_ok()
+        && cluster.leader_address().is_empty();
     if !cluster.is_leader() && !lacks_leader {
         return None;
     }

@@ -3,15 +3,18 @@
 //! An archive contains every secret, so both need the permission `acl:write`.
 
 use std::io::{self, Read};
+use std::path::PathBuf;
 
 use callboard_cluster::{Cluster, Restore};
 use callboard_common::consul::VERSION;
-use callboard_common::responses::datacenters::RestoreEffect;
+use callboard_common::responses::datacenters::{REPLACED, RestoreEffect};
 use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;
-use callboard_registry::snapshot::{self, SnapshotError};
-use callboard_registry::{BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry};
+use callboard_registry::snapshot::{self, SnapshotError, SnapshotMeta};
+use callboard_registry::{
+    BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry, Restoring,
+};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use tokio::runtime::Handle;
@@ -23,8 +26,14 @@ use crate::request::body::RequestBody;
 use crate::request::call::Call;
 use crate::request::transfer::{self, PieceReader};
 use crate::response::reply::{self, Failure, Response};
-use crate::route::schema::{Body, MODES, Value, parameter, schema_of};
+use crate::route::schema::{Body, MODES, Parameter, Value, parameter, schema_of};
 use crate::route::{Host, Mark, Right, Route, get, put};
+
+const REVIVE: &[Parameter] = &[parameter(
+    "revive",
+    "Callboard: also undo later deletions and changes of access control, and later denials",
+    Value::Flag,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
     get("/v1/snapshot", "Save the registry as an archive", |call| {
@@ -39,20 +48,17 @@ pub(crate) const ROUTES: &[Route] = &[
         "Replace the registry by the contents of an archive",
         |call| Box::pin(restore(call)),
     )
-    .with(&[&[parameter(
-        "revive",
-        "Callboard: also undo what linked datacenters have revoked since",
-        Value::Flag,
-    )]])
+    .with(&[REVIVE])
     .accepts(Body::Bytes)
     .on(Host::Server)
     .marked(Mark::Archive)
     .needs(Right::Global(Resource::Acl, Level::Write)),
     put(
         "/v1/snapshot/check",
-        "Tell what a restore would do to linked datacenters",
+        "Tell what a restore would lose, and what it would keep",
         |call| Box::pin(check(call)),
     )
+    .with(&[REVIVE])
     .accepts(Body::Bytes)
     .returns(schema_of::<RestoreEffect>())
     .on(Host::Server)
@@ -72,8 +78,9 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.view(&options).await?;
     let registry = view.registry.clone();
     let index = view.registry.index();
+    let cluster = call.api.cluster.id();
     let mut response = Response::new(transfer::written_by(move |to| {
-        let written = snapshot::write(&registry, VERSION, to);
+        let written = snapshot::write(&registry, VERSION, &cluster, to);
         match written {
             Ok(()) => info!(%index, "saved the registry to a snapshot"),
             Err(_) => warn!(%index, "the client stopped reading a snapshot; it is incomplete"),
@@ -88,30 +95,51 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let revives = call
-        .params
-        .get("revive")
-        .is_some_and(|value| matches!(value, "" | "1" | "true"));
-    with_archive(call, move |api, archive| {
+    let revives = revives(call);
+    let replaced = with_archive(call, move |api, archive| {
         restore_from(api, archive, revives)
     })
     .await?;
-    Ok(reply::empty())
+
+    // The log has a path that does not fit into a header.
+    let node = &call.api.cluster.local_member().name;
+    let place = replaced.map(|file| format!("{node}:{}", file.display()));
+    let mut response = reply::empty();
+    if let Some(Ok(place)) = place.map(HeaderValue::try_from) {
+        response.headers_mut().insert(REPLACED, place);
+    }
+    Ok(response)
 }
 
 async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let effect = with_archive(call, |api, archive| {
-        let mut effect = RestoreEffect::default();
-        snapshot::read(archive, |size, state| {
+    let revives = revives(call);
+    let effect = with_archive(call, move |api, archive| {
+        let mut saved = Registry::default();
+        let meta = snapshot::read(archive, |size, state| {
             check_size(&api.cluster, size)?;
-            let saved = Registry::read_without_keys(state)
+            saved = Registry::read_without_keys(state)
                 .map_err(|error| Failure::Refused(error.to_string()))?;
-            effect = api.replication.restore_effect(&saved);
             Ok::<_, Failure>(())
         })?;
-        Ok(effect)
+
+        let how = restoring(&api.cluster, &meta, revives);
+        let effect = api.replication.restore_effect(&saved, how);
+        Ok(RestoreEffect {
+            can_be_undone: api.snapshots.is_on(),
+            ..effect.map_err(Failure::Refused)?
+        })
     });
     Ok(reply::json(&effect.await?, call.pretty()))
+}
+
+fn revives(call: &Call<'_>) -> bool {
+    let value = call.params.get("revive");
+    value.is_some_and(|value| matches!(value, "" | "1" | "true"))
+}
+
+fn restoring(cluster: &Cluster, meta: &SnapshotMeta, revives: bool) -> Restoring {
+    let is_own = !meta.cluster.is_empty() && meta.cluster == cluster.id();
+    Restoring { is_own, revives }
 }
 
 /// Runs `work` on a thread, which reads the request's body while it arrives.
@@ -155,8 +183,13 @@ fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
 
 /// Restores the registry from a snapshot archive. The state is written to the Raft log in pieces
 /// while it arrives, and replaces the registry only after the whole archive has been verified. With
-/// `revives`, what linked datacenters have revoked since the snapshot becomes valid again.
-fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), Failure> {
+/// `revives`, what was revoked since the snapshot becomes valid again. Returns the file with the
+/// replaced registry, if this server saves snapshots.
+fn restore_from(
+    api: &Api,
+    archive: &mut dyn Read,
+    revives: bool,
+) -> Result<Option<PathBuf>, Failure> {
     let runtime = Handle::current();
     let cluster = &api.cluster;
     let mut begun = None;
@@ -171,7 +204,6 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
 
         let mut piece = next_piece(state)?;
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
-        restore.revives = revives;
         while !piece.0.is_empty() {
             runtime.block_on(restore.add(piece))?;
             piece = next_piece(state)?;
@@ -186,18 +218,27 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
             let open = Command::Bridge(BridgeCommand::Open { force: true });
             runtime.block_on(cluster.propose(open))?;
         }
-        Ok(meta)
+
+        // This comes last, so that few writes are in neither state.
+        let replaced = runtime.block_on(api.snapshots.save_replaced());
+        let replaced = replaced.map_err(|reason| {
+            Failure::Refused(format!(
+                "nothing was restored, because the present registry could not be saved first: {reason}"
+            ))
+        })?;
+        Ok((meta, replaced))
     });
 
     // A restore that has begun in the log must be finished or aborted there.
     let Some(restore) = begun else {
-        return read.map(drop);
+        return read.map(|_| None);
     };
     match read {
-        Ok(meta) => {
-            runtime.block_on(restore.finish())?;
+        Ok((meta, replaced)) => {
+            runtime.block_on(restore.finish(restoring(cluster, &meta, revives)))?;
             info!(bytes = meta.size, "replaced the registry with a snapshot");
-            runtime.block_on(register_again(api))
+            runtime.block_on(register_again(api))?;
+            Ok(replaced)
         }
         Err(failure) => {
             runtime.block_on(restore.abort());

@@ -99,7 +99,7 @@ pub async fn why_not_ready(api: &Api) -> Option<&'static str> {
     if api.stop.is_cancelled() || cluster.is_leaving() {
         return Some("this node is stopping");
     }
-    if cluster.is_diverged() {
+    if cluster.ensure_serving().is_err() {
         return Some("the registry of this server differs from the others");
     }
     if cluster.leader_address().is_empty() || cluster.is_cut_off() {

@@ -207,6 +207,7 @@ fn cluster_status(error: &callboard_cluster::Error) -> StatusCode {
         | Error::NeedsUpgrade(_)
         | Error::Behind
         | Error::Diverged
+        | Error::Displaced(_)
         | Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

@@ -1,21 +1,23 @@
 //! Deletes expired tokens.
 //!
 //! The registry has no clock, so the leader proposes the deletion. Until then the resolver rejects
-//! an expired token.
+//! an expired token. A deletion cannot be undone, so it does not follow a step of the clock.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::HashMap;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use callboard_proto::acl::rows::TokenRow;
 use callboard_proto::text::Text;
-use callboard_registry::{AclCommand, AclTopic, Command, Registry, Topic};
+use callboard_registry::{AclCommand, AclTopic, Command, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::clock::SETTLING;
+use crate::ttl_timers::sleep_until;
 use crate::{Cluster, LeaderTerm};
 
 /// The pause after a failed deletion.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The longest sleep, because the system clock may be changed meanwhile.
-const SLEEP_MAX: Duration = Duration::from_secs(60);
 
 /// The time since 1970.
 #[must_use]
@@ -25,123 +27,120 @@ pub fn now() -> Duration {
         .unwrap_or_default()
 }
 
-/// The expired tokens, and the time until the next one expires.
-fn due(registry: &Registry, now: Duration) -> (Vec<Text>, Option<Duration>) {
-    let ends = registry
-        .acl_tokens()
-        .filter_map(|token| Some((token.expires?, &token.accessor)));
-    let mut over = Vec::new();
-    let mut next = None::<Duration>;
-    for (expires, accessor) in ends {
-        match expires.checked_sub(now).filter(|left| !left.is_zero()) {
-            None => over.push(accessor.clone()),
-            Some(left) => next = Some(next.map_or(left, |known| known.min(left))),
-        }
-    }
-    (over, next)
+/// Deletes expired tokens while this node leads, until `stop` is cancelled.
+pub async fn delete_expired_tokens(cluster: Cluster, stop: CancellationToken) {
+    cluster.while_leader(stop, as_leader).await;
 }
 
-/// Deletes expired tokens while this node leads, until `stop` is cancelled. `clock` returns the
-/// time since 1970.
-pub async fn delete_expired_tokens(
-    cluster: Cluster,
-    clock: impl Fn() -> Duration,
-    stop: CancellationToken,
-) {
-    cluster
-        .while_leader(stop, |term| as_leader(term, &clock))
-        .await;
-}
-
-async fn as_leader(term: LeaderTerm, clock: impl Fn() -> Duration) {
+async fn as_leader(term: LeaderTerm) {
+    let mut deadlines = Deadlines::default();
     loop {
         // Subscribe before reading, so that a token that is created in between is not missed.
         let mut tokens = term.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
-        let (accessors, until_next_expiry) = due(&term.registry(), clock());
-        let mut pause = until_next_expiry.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
+        let registry = term.registry();
+        let rows = registry.acl_tokens().map(|row| &**row);
+        let accessors = deadlines.due(rows, now(), Instant::now());
+        drop(registry);
 
-        if !accessors.is_empty() {
-            pause = PAUSE;
-            let command = Command::Acl(AclCommand::TokensDelete { accessors });
-            match term.propose(command).await {
-                // The pause was computed from the state before the deletion, so look again.
-                Ok(()) => continue,
-                Err(error) => {
-                    warn!(
-                        error = &error as &dyn std::error::Error,
-                        "could not delete expired tokens; retrying"
-                    );
-                }
+        if accessors.is_empty() {
+            tokio::select! {
+                () = tokens.changed() => {}
+                () = sleep_until(deadlines.next()) => {}
             }
+            continue;
         }
+        let command = Command::Acl(AclCommand::TokensDelete { accessors });
+        if let Err(error) = term.propose(command).await {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not delete expired tokens; retrying"
+            );
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
 
-        tokio::select! {
-            () = tokens.changed() => {}
-            () = tokio::time::sleep(pause) => {}
+/// When this leader looks at each token again, by its accessor and the time at which it expires.
+#[derive(Default)]
+struct Deadlines(HashMap<(Text, Duration), Deadline>);
+
+#[derive(Clone, Copy)]
+struct Deadline {
+    at: Instant,
+    /// By then the whole lifetime of the token has passed, whichever clock was wrong.
+    at_the_latest: Instant,
+}
+
+impl Deadlines {
+    /// The tokens to delete. `shown` is the time of day.
+    fn due<'a>(
+        &mut self,
+        tokens: impl Iterator<Item = &'a TokenRow>,
+        shown: Duration,
+        now: Instant,
+    ) -> Vec<Text> {
+        let known = std::mem::take(&mut self.0);
+        let mut due = Vec::new();
+        for token in tokens {
+            let Some(expires) = token.expires else {
+                continue;
+            };
+            let key = (token.accessor.clone(), expires);
+            let left = expires.saturating_sub(shown);
+
+            // A token that has expired at first sight may only seem so, by a wrong clock.
+            let mut deadline = known.get(&key).copied().unwrap_or_else(|| Deadline {
+                at: now + if left.is_zero() { SETTLING } else { left },
+                at_the_latest: now + expires.saturating_sub(token.created_at),
+            });
+            if now >= deadline.at_the_latest || (now >= deadline.at && left.is_zero()) {
+                due.push(token.accessor.clone());
+            } else if now >= deadline.at {
+                deadline.at = now + left;
+            }
+            self.0.insert(key, deadline);
         }
+        due
+    }
+
+    fn next(&self) -> Option<Instant> {
+        self.0.values().map(|it| it.at.min(it.at_the_latest)).min()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use callboard_proto::acl::rows::{Sources, TokenRow};
+    use callboard_proto::acl::rows::Sources;
 
     use super::*;
-    use crate::ClusterOptions;
     use crate::acl::{Secret, seed};
-    use callboard_registry::Write;
 
-    #[tokio::test]
-    async fn the_leader_deletes_expired_tokens() {
-        let (cluster, _rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
-        cluster
-            .subscribe()
-            .wait_for(|status| status.ready)
-            .await
-            .unwrap();
-        let put = async |secret: &str, expires: Option<u64>| {
-            let token = seed::token(&Secret::new(secret), "", Sources::default(), Duration::ZERO);
-            let token = Box::new(TokenRow {
-                expires: expires.map(Duration::from_secs),
-                ..token
-            });
-            let accessor = token.accessor.clone();
-            let command = AclCommand::TokenPut {
-                token,
-                write: Write::Create,
-            };
-            cluster.propose(Command::Acl(command)).await.unwrap();
-            accessor
+    const DAY_S: u64 = 86_400;
+
+    /// The second in which a token is deleted that is created at `created_s` for 100 s. The leader
+    /// begins at 1,000 s, and its clock is a day ahead in the seconds `wrong`.
+    fn deleted_at(created_s: u64, wrong: std::ops::Range<u64>) -> Option<u64> {
+        let created = Duration::from_secs(created_s);
+        let token = TokenRow {
+            expires: Some(created + Duration::from_secs(100)),
+            ..seed::token(&Secret::new("s"), "", Sources::default(), created)
         };
-        let ends = put("a", Some(10)).await;
-        let later = put("b", Some(1000)).await;
-        let stays = put("c", None).await;
-        assert_eq!(
-            due(&cluster.registry(), Duration::from_secs(9)),
-            (vec![], Some(Duration::from_secs(1)))
-        );
-        let time = Arc::new(AtomicU64::new(9));
-        let clock = time.clone();
-        let stop = CancellationToken::new();
-        let keeper = tokio::spawn(delete_expired_tokens(
-            cluster.clone(),
-            move || Duration::from_secs(clock.load(Ordering::SeqCst)),
-            stop.clone(),
-        ));
-        let mut tokens = cluster.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
-        time.store(10, Ordering::SeqCst);
-        // Any change makes the task check again.
-        put("d", None).await;
-        while cluster.registry().acl_token(&ends).is_some() {
-            tokens.changed().await;
-        }
-        let registry = cluster.registry();
-        assert!(registry.acl_token(&later).is_some() && registry.acl_token(&stays).is_some());
-        stop.cancel();
-        keeper.await.unwrap();
-        cluster.shutdown().await;
+
+        let start = Instant::now();
+        let mut deadlines = Deadlines::default();
+        (1000..2000).find(|second| {
+            let shown_s = second + if wrong.contains(second) { DAY_S } else { 0 };
+            let shown = Duration::from_secs(shown_s);
+            let now = start + Duration::from_secs(*second);
+            !deadlines.due([&token].into_iter(), shown, now).is_empty()
+        })
+    }
+
+    #[test]
+    fn a_wrong_clock_neither_ends_a_token_early_nor_lets_it_outlast_its_lifetime() {
+        assert_eq!(deleted_at(950, 0..0), Some(1050));
+        assert_eq!(deleted_at(950, 1010..1020), Some(1050));
+        assert_eq!(deleted_at(950, 1000..1020), Some(1100));
+        assert_eq!(deleted_at(1000 + DAY_S, 1000..1020), Some(1100));
     }
 }

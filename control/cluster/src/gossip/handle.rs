@@ -22,6 +22,7 @@ pub struct Gossip {
     pub(super) requests: mpsc::Sender<TaskRequest>,
     pub(super) members: watch::Receiver<Arc<MemberList>>,
     pub(super) coordinate: watch::Receiver<Coordinate>,
+    pub(super) displaced_by: watch::Receiver<Option<SocketAddr>>,
     pub(super) keyring: Arc<Keyring>,
     pub(super) statements: Statements,
     pub(super) dialer: Arc<dyn Dialer>,
@@ -48,6 +49,11 @@ impl Gossip {
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Arc<MemberList>> {
         self.members.clone()
+    }
+
+    /// Follows whether this server is displaced, and by which one. Only a restart ends that.
+    pub(crate) fn displaced_by(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.displaced_by.clone()
     }
 
     /// The keys of this node.

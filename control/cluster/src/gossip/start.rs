@@ -41,7 +41,9 @@ impl Gossip {
         let (members_sender, members) = watch::channel(Arc::default());
         let (coordinate_sender, coordinate) = watch::channel(Coordinate::default());
         let (events_sender, events) = mpsc::channel(EVENTS_MAX);
+        let (displaced_sender, displaced_by) = watch::channel(None);
         let outputs = TaskOutputs {
+            displaced_by: displaced_sender,
             members: members_sender,
             events: events_sender,
             coordinate: coordinate_sender,
@@ -52,6 +54,7 @@ impl Gossip {
             requests,
             members,
             coordinate,
+            displaced_by,
             keyring: keyring.clone(),
             statements: statements.clone(),
             dialer: sockets.dialer.clone(),

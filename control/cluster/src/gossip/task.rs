@@ -88,6 +88,7 @@ pub(super) struct TaskOutputs {
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) events: mpsc::Sender<TimedBroadcast>,
     pub(super) coordinate: watch::Sender<Coordinate>,
+    pub(super) displaced_by: watch::Sender<Option<SocketAddr>>,
 }
 
 pub(super) struct GossipTask {

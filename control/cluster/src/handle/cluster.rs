@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::Clock;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
 use crate::handle::bootstrap_promise::BootstrapPromise;
@@ -31,7 +32,6 @@ use crate::watch::Hub;
 use crate::write::batch::Proposal;
 use crate::write::forwarded::ForwardedWrites;
 use crate::write::leader_forwarding::Forwarder;
-use crate::write::lock_delay::LockDelays;
 use crate::write::quota::Quota;
 use crate::write::state_hash::StateHashes;
 
@@ -44,7 +44,6 @@ pub struct Cluster {
     pub(crate) hub: Hub,
     pub(crate) proposals: mpsc::Sender<Proposal>,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) lock_delays: LockDelays,
     pub(crate) gossip: Gossip,
     pub(crate) shared: Arc<Shared>,
 }
@@ -72,6 +71,7 @@ pub(crate) struct Shared {
     pub(crate) health_history: HealthHistory,
     pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
     pub(crate) pauses: PauseDetector,
+    pub(crate) clock: Clock,
     pub(crate) quota: Quota,
     pub(crate) commit_timings: Timings,
     pub(crate) forwarded_writes: ForwardedWrites,
@@ -115,9 +115,7 @@ impl Cluster {
         token: Option<Secret>,
         command: Command,
     ) -> Result<Outcome, Error> {
-        if self.is_diverged() {
-            return Err(Error::Diverged);
-        }
+        self.ensure_serving()?;
         self.check_quota(std::slice::from_ref(&command))?;
 
         // The leader converts the commands of client agents.
@@ -167,16 +165,14 @@ impl Cluster {
     /// the leader is longer ago than `stale_max`.
     ///
     /// # Errors
-    /// [`Error::NoLeader`], unless the read stays a stale one. [`Error::Diverged`] if this node's
-    /// registry differs from that of the others.
+    /// [`Error::NoLeader`], unless the read stays a stale one. Those of
+    /// [`Self::ensure_serving`].
     pub async fn query_within(
         &self,
         consistency: Consistency,
         stale_max: Option<Duration>,
     ) -> Result<View, Error> {
-        if self.is_diverged() {
-            return Err(Error::Diverged);
-        }
+        self.ensure_serving()?;
 
         let (known_leader, last_contact) = self.forwarder.last_contact();
         let stale = consistency == Consistency::Stale;
@@ -268,7 +264,21 @@ impl Cluster {
         self.forwarder.raft.is_repairing()
     }
 
-    /// Whether this node has stopped serving, because its registry differs from the leader's.
+    /// Fails if this node knows that its registry is not that of its cluster.
+    ///
+    /// # Errors
+    /// [`Error::Diverged`] or [`Error::Displaced`].
+    pub fn ensure_serving(&self) -> Result<(), Error> {
+        self.forwarder.ensure_serving()
+    }
+
+    /// The time of day.
+    #[must_use]
+    pub fn clock(&self) -> &Clock {
+        &self.shared.clock
+    }
+
+    /// Whether the registry of this node differs from the leader's.
     #[must_use]
     pub fn is_diverged(&self) -> bool {
         self.forwarder.raft.is_diverged()
@@ -350,7 +360,7 @@ impl Cluster {
         let leader = status
             .leader
             .as_ref()
-            .filter(|_| known || status.role == Role::Leader);
+            .filter(|_| known || (status.role == Role::Leader && self.ensure_serving().is_ok()));
         leader
             .map(|leader| self.address_of(leader))
             .unwrap_or_default()

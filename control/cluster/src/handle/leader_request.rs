@@ -1,11 +1,10 @@
-//! Requests that only the leader can execute, because they need its memory: lock delays, and the
-//! TTLs of sessions and checks.
+//! Requests that only the leader can execute, because they need its newest state or its memory:
+//! locks, and the TTLs of sessions and checks.
 //!
 //! The leader executes them directly; other nodes forward them. They write to the log only if they
 //! change the registry.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
@@ -175,9 +174,7 @@ impl Cluster {
         memory: LeaderMemory<'_>,
         request: LeaderRequest,
     ) -> Result<LeaderResult, Error> {
-        if self.is_diverged() {
-            return Err(Error::Diverged);
-        }
+        self.ensure_serving()?;
 
         let deadline = self.forwarder.deadline();
         loop {
@@ -248,7 +245,7 @@ impl Cluster {
                 LeaderResult::Done
             }
 
-            // These write to the log, but need the lock delays that only the leader remembers.
+            // These write to the log, but first look for lock delays in the newest state.
             LeaderRequest::Acquire {
                 key,
                 value,
@@ -333,12 +330,6 @@ impl Cluster {
         in_status.max(self.forwarder.outcomes.last_applied())
     }
 
-    /// Only the leader records lock delays. If this node has been replaced since an earlier
-    /// attempt, the error sends the request to its successor.
-    fn ensure_knows_lock_delays(&self) -> Result<(), Error> {
-        self.is_leader().then_some(()).ok_or(Error::NoLeader)
-    }
-
     /// Proposes a transaction unless one of its locks is delayed. Starts again if such a key
     /// changes between that check and the write.
     async fn transact_on_leader(
@@ -347,12 +338,11 @@ impl Cluster {
         mut ops: Vec<TxnOp>,
     ) -> Result<TxnOutcome, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
-            // A key gets a lock delay when its lock is lost. The index is read before the delays
-            // are checked and goes into the transaction, so that the registry detects a later loss.
-            let seen = self.registry().index();
-            self.ensure_knows_lock_delays()?;
-            let now = Instant::now();
-            let delayed = |key: &&Text| self.lock_delays.is_delayed(key, now);
+            // A key gets a lock delay when its lock is lost. The index of the checked state goes
+            // into the transaction, so that the registry detects a later loss.
+            let registry = self.registry();
+            let seen = registry.index();
+            let delayed = |key: &&Text| registry.lock_delay(key).is_some();
             let faults = ops.iter().enumerate().filter_map(|(op, operation)| {
                 let key = operation.locks().filter(delayed)?;
                 Some(TxnFault {
@@ -402,11 +392,10 @@ impl Cluster {
         session: Text,
     ) -> Result<bool, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
-            // The index is read before the lock delay: the registry detects a lock that is lost in
-            // between.
-            let seen = self.registry().index();
-            self.ensure_knows_lock_delays()?;
-            if self.lock_delays.is_delayed(&key, Instant::now()) {
+            // By the index of the checked state, the registry detects a lock that is lost later.
+            let registry = self.registry();
+            let seen = registry.index();
+            if registry.lock_delay(&key).is_some() {
                 return Ok(false);
             }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Piece, RestoreCommand};
+use callboard_registry::{Command, Piece, RestoreCommand, Restoring};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -21,8 +21,6 @@ pub struct Restore {
     cluster: Cluster,
     id: Text,
     offset: u64,
-    /// Whether what linked datacenters have revoked since the state was saved becomes valid again.
-    pub revives: bool,
     /// The last piece is held back: servers discard an incomplete state, which is how a restore is
     /// aborted.
     held: Option<Piece>,
@@ -40,7 +38,6 @@ impl Restore {
             cluster: cluster.clone(),
             id: id.clone(),
             offset: 0,
-            revives: false,
             held: None,
         };
         restore.step(RestoreCommand::Begin { id, size }).await?;
@@ -64,19 +61,12 @@ impl Restore {
     /// # Errors
     /// [`Error::Refused`] if the state is malformed or another restore has begun: then nothing was
     /// replaced. For other errors see [`Error`].
-    pub async fn finish(mut self) -> Result<(), Error> {
+    pub async fn finish(mut self, how: Restoring) -> Result<(), Error> {
         self.send_held().await?;
         let generation = self.cluster.registry().restore_generation();
         let id = self.id.clone();
 
-        // Both keep the indexes rising, which blocking queries rely on.
-        let finish = if self.revives && self.cluster.registry().federation().is_on() {
-            RestoreCommand::FinishReviving { id }
-        } else {
-            RestoreCommand::FinishAbove { id }
-        };
-
-        let finished = self.step(finish).await;
+        let finished = self.step(RestoreCommand::FinishKeeping { id, how }).await;
         if let Err(Error::Behind | Error::Forwarded(_)) = finished {
             // Decoding a large state takes longer than a forwarded write may, so the restore can
             // succeed despite this error. The registry shows when it has ended.

@@ -12,6 +12,7 @@ pub(crate) mod coordinates;
 pub(crate) mod deregister_member;
 pub(crate) mod gate;
 pub(crate) mod health;
+pub(crate) mod hearing;
 pub(crate) mod join;
 pub(crate) mod known_members;
 pub(crate) mod leave;

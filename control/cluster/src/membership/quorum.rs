@@ -83,6 +83,7 @@ impl Cluster {
             cluster: self.id(),
             leader: self.leader_address(),
             voters: voters.iter().map(voter).collect(),
+            leader_is_unreached: self.is_unreached(),
             foreign_servers: self.foreign_servers(),
         }
     }

@@ -61,6 +61,8 @@ pub(crate) enum Lane {
     CheckpointToAgent,
     /// Read barriers that are sent from the consensus runtime, and served in that of the leader.
     Barrier,
+    /// A request that shows whether a new connection works, so none is kept for it.
+    Probe,
     /// Everything else.
     General,
 }
@@ -437,7 +439,7 @@ impl RpcClient {
             Err(_) => return Err(no_response("timed out".to_owned())),
         };
 
-        if is_open && connection.rotations == self.keyring.rotations() {
+        if is_open && lane != Lane::Probe && connection.rotations == self.keyring.rotations() {
             let mut idle = self.idle.lock();
             let connections = idle.entry((to, lane)).or_default();
             if connections.len() < IDLE_MAX {

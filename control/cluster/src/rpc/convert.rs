@@ -23,7 +23,9 @@ impl From<&callboard_consensus::Error> for RequestError {
 impl From<Error> for RequestError {
     fn from(error: Error) -> RequestError {
         match error {
-            Error::NoLeader | Error::Diverged => RequestError::Retry(error.to_string()),
+            Error::NoLeader | Error::Diverged | Error::Displaced(_) => {
+                RequestError::Retry(error.to_string())
+            }
             Error::Denied(reason) => RequestError::Denied(reason.to_string()),
             Error::NeedsUpgrade(_) => RequestError::Failed(error.to_string()),
             Error::Refused(refusal) => RequestError::Refused(refusal),

@@ -18,10 +18,9 @@ use super::pass_on;
 use crate::acl::Secret;
 use crate::agent::observer;
 use crate::comparison::member;
-use crate::error::Error;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
-use crate::membership::quorum;
+use crate::membership::{hearing, quorum};
 use crate::refusals::Refusals;
 use crate::rpc::access_control::Agent;
 use crate::rpc::caller::{Caller, Role};
@@ -126,10 +125,8 @@ async fn answer_http(
         return response.map(Either::Left);
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
-    if cluster.is_diverged() {
-        let mut response = Response::new(Full::from(
-            "the registry of this server differs from the others",
-        ));
+    if let Err(error) = cluster.ensure_serving() {
+        let mut response = Response::new(Full::from(error.to_string()));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response.map(Either::Left);
     }
@@ -257,6 +254,13 @@ async fn answer_by_path(
     path: &str,
     body: Bytes,
 ) -> Answer {
+    // Client agents must not get rows of a registry that is known to be wrong.
+    if matches!(path, "/internal/excerpt" | "/internal/lookup")
+        && let Err(error) = cluster.ensure_serving()
+    {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
+    }
+
     match path {
         "/internal/barrier" => {
             let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
@@ -274,10 +278,7 @@ async fn answer_by_path(
         member::PATH => Ok(encode(
             &member::answer(cluster, decode(&body).map_err(malformed)?).await,
         )),
-        // Client agents must not get rows of a registry that is known to be wrong.
-        "/internal/excerpt" | "/internal/lookup" if cluster.is_diverged() => {
-            Err((StatusCode::SERVICE_UNAVAILABLE, Error::Diverged.to_string()))
-        }
+        hearing::PATH => Ok(encode(&Box::pin(hearing::answer(cluster)).await)),
 
         "/internal/begin" => {
             let voters = decode(&body).map_err(malformed)?;
@@ -465,7 +466,7 @@ fn is_for_servers(path: &str) -> bool {
     path.starts_with("/internal/raft/")
         || matches!(
             path,
-            "/internal/checkpoint" | "/internal/begin" | member::PATH
+            "/internal/checkpoint" | "/internal/begin" | member::PATH | hearing::PATH
         )
 }
 

@@ -43,6 +43,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut known_at = Instant::now();
     let mut silent_for = Duration::ZERO;
     let mut changes = cluster.forwarder.raft.subscribe_changes();
+    let mut displaced_by = cluster.gossip.displaced_by();
 
     while stop
         .run_until_cancelled(tokio::time::sleep(INTERVAL))
@@ -74,9 +75,13 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
                 .await;
         }
 
-        // The only voter cannot be cut off, so it sleeps until its status changes.
+        // The only voter keeps its leader, so it sleeps until its status changes or it is displaced.
         if is_known && cluster.is_leader() && changes.borrow_and_update().is_only_voter() {
-            stop.run_until_cancelled(changes.changed()).await;
+            tokio::select! {
+                () = stop.cancelled() => {}
+                _ = changes.changed() => {}
+                _ = displaced_by.changed() => {}
+            }
             known_at = Instant::now();
         }
     }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::acl::now;
+use crate::clock::SETTLING;
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::leader_term::LeaderTerm;
@@ -60,7 +60,15 @@ async fn trim(term: &LeaderTerm, limits: HistoryLimits) -> Result<(), Error> {
         term.propose(command).await?;
     }
     if has_work {
-        let command = Command::of_note(Note::Trim { now: now(), limits });
+        // The clock may have been wrong since the start, and a trimmed version never returns.
+        let clock = term.clock();
+        let is_settled = clock.uptime() >= limits.age.min(SETTLING);
+        let now = if is_settled {
+            clock.now().earliest
+        } else {
+            Duration::ZERO
+        };
+        let command = Command::of_note(Note::Trim { now, limits });
         term.propose(command).await?;
     }
     Ok(())

@@ -7,6 +7,7 @@ pub(crate) mod decision_expiry;
 pub(crate) mod detour_search;
 pub(crate) mod hanging_log;
 pub(crate) mod history_trim;
+pub(crate) mod lock_delays;
 pub(crate) mod operator_log;
 pub(crate) mod outdated;
 pub(crate) mod size_monitor;

@@ -142,6 +142,8 @@ pub(crate) struct Forwarder {
     pub(crate) feed: Option<Arc<Feed>>,
     /// The highest log index whose effect a server has shown to clients of this agent.
     pub(crate) shown: Arc<AtomicU64>,
+    /// A server of the cluster that this one has left by losing its data.
+    displaced_by: watch::Receiver<Option<SocketAddr>>,
 }
 
 impl Forwarder {
@@ -152,6 +154,7 @@ impl Forwarder {
         outcomes: WriteOutcomes,
         leader_wait: Duration,
         feed: Option<Arc<Feed>>,
+        displaced_by: watch::Receiver<Option<SocketAddr>>,
     ) -> Forwarder {
         let status = raft.subscribe();
         let leadership = raft.subscribe_leadership();
@@ -168,6 +171,18 @@ impl Forwarder {
             leader_wait,
             feed,
             shown,
+            displaced_by,
+        }
+    }
+
+    /// As [`crate::Cluster::ensure_serving`].
+    pub(crate) fn ensure_serving(&self) -> Result<(), Error> {
+        if self.raft.is_diverged() {
+            return Err(Error::Diverged);
+        }
+        match *self.displaced_by.borrow() {
+            Some(server) => Err(Error::Displaced(server.to_string().into())),
+            None => Ok(()),
         }
     }
 
@@ -221,6 +236,11 @@ impl Forwarder {
     /// Whether a leader is known, and the time since the last contact with it. A leader is in
     /// contact with itself as long as a quorum responds.
     pub(crate) fn last_contact(&self) -> (bool, Duration) {
+        if self.ensure_serving().is_err() {
+            // Clients leave a server without a leader.
+            return (false, self.contact.age());
+        }
+
         let status = self.status.borrow();
         if status.role == Role::Leader && status.is_only_voter() {
             return (status.ready, Duration::ZERO);
@@ -233,10 +253,6 @@ impl Forwarder {
             );
         }
         let age = self.contact.age();
-        if self.raft.is_diverged() {
-            // Clients leave a server without a leader.
-            return (false, age);
-        }
         // A client agent without a copy notices the loss of the leader by itself.
         (
             status.leader.is_some() && (age < SILENCE_MAX || self.feed.is_some()),

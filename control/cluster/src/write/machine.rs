@@ -15,7 +15,6 @@ use callboard_registry::{ChangedTopics, Command, MeshWrite, Outcome, Refusal, Re
 use tracing::error;
 
 use crate::watch::Hub;
-use crate::write::lock_delay::LockDelays;
 use crate::write::log_entry::{self, Unreadable};
 use crate::write::outcomes::WriteOutcomes;
 use crate::write::spool::FileSpool;
@@ -26,7 +25,6 @@ pub(crate) struct RegistryMachine {
     registry: Registry,
     published: Arc<ArcSwap<Registry>>,
     hub: Hub,
-    lock_delays: LockDelays,
     outcomes: WriteOutcomes,
     pub(crate) hashes: Arc<StateHashes>,
     spool: Arc<FileSpool>,
@@ -36,14 +34,12 @@ impl RegistryMachine {
     pub(crate) fn new(
         published: Arc<ArcSwap<Registry>>,
         hub: Hub,
-        lock_delays: LockDelays,
         outcomes: WriteOutcomes,
     ) -> RegistryMachine {
         RegistryMachine {
             registry: Registry::default(),
             published,
             hub,
-            lock_delays,
             outcomes,
             hashes: Arc::default(),
             spool: Arc::default(),
@@ -240,8 +236,6 @@ impl Machine for RegistryMachine {
         if !changed.is_empty()
             || self.registry.restore_progress() != self.published.load().restore_progress()
         {
-            // Lock delays start before readers can see that the locks are free.
-            self.lock_delays.start(changed.lost());
             self.publish();
             if changed.is_replaced() {
                 self.hub.abandon();

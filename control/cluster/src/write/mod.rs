@@ -3,7 +3,6 @@
 pub(crate) mod batch;
 pub(crate) mod forwarded;
 pub(crate) mod leader_forwarding;
-pub(crate) mod lock_delay;
 pub(crate) mod log_entry;
 pub(crate) mod machine;
 pub(crate) mod outcomes;

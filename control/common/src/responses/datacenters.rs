@@ -102,14 +102,21 @@ pub struct Promotion {
     pub handover_error: Option<String>,
 }
 
-/// What the restore of a snapshot would do to the entries that datacenters share.
+/// The header of a restore that names the server and the file with what it has replaced.
+pub const REPLACED: &str = "X-Callboard-Replaced";
+
+/// What the restore of a snapshot would do, besides turning back the keys.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase")]
 pub struct RestoreEffect {
-    /// The global entries that this datacenter would lose, or get back in an older form.
+    /// Whether the snapshot is of another cluster, or does not name its own.
+    pub is_foreign: bool,
+    /// What this datacenter would lose, or get back in an older form.
     pub lost: Vec<String>,
-    /// The secondaries that would keep them, and stop replicating.
+    /// The secondaries that would keep the global entries among that, and stop replicating.
     pub kept_in: Vec<String>,
-    /// The deletions and denials that stay in effect, although the snapshot is older.
+    /// The deletions, changes and denials that stay in effect, although the snapshot is older.
     pub still_revoked: Vec<String>,
+    /// Whether the server first saves what the restore replaces.
+    pub can_be_undone: bool,
 }

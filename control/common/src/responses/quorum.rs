@@ -14,6 +14,8 @@ pub struct Quorum {
     pub cluster: String,
     /// The address of the leader; empty if there is none.
     pub leader: String,
+    /// Whether the leader reaches the voters, but none of them can connect to it.
+    pub leader_is_unreached: bool,
     /// The voters.
     pub voters: Vec<Voter>,
     /// Servers of another cluster that keep meeting this one: the cluster has split.

@@ -15,6 +15,9 @@ pub struct SnapshotReport {
     pub file: Option<String>,
     /// Its age.
     pub age_seconds: Option<u64>,
+    /// Whether the leader has only just begun to save one.
+    #[serde(default)]
+    pub is_saving: bool,
     /// Why the last attempt failed.
     pub error: Option<String>,
 }

@@ -34,6 +34,15 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
         ReadResult::Denied(_) | ReadResult::Failed(_) => report.note("the leader", &facts.leader),
     }
 
+    if quorum.leader_is_unreached {
+        report.add(
+            (Severity::Critical, Kind::Leader),
+            "leader",
+            "no other server can connect to it: writes and heartbeats there fail, and nothing expires",
+            format!("open {} (TCP) for the other servers", quorum.leader),
+        );
+    }
+
     // One or two servers never tolerate a failure, so there is nothing to warn of.
     if report.leader.is_some() && known > 2 && alive == Some(needed) {
         report.add(

@@ -165,11 +165,8 @@ fn snapshots(report: &mut Report, facts: &Facts) {
             .value()
             .is_some_and(NodeSettings::has_snapshot_directory)
         {
-            let text = format!(
-                "this node has snapshots.directory, but the leader {leader} does not, so none are \
-                 saved"
-            );
-            let remedy = "set it on every server, and restart them";
+            let text = format!("this node would save snapshots, but the leader {leader} does not");
+            let remedy = "give every server the same snapshots.directory, and restart them";
             report.add(warning, "snapshots", text, remedy);
         }
         return;
@@ -189,7 +186,7 @@ fn snapshots(report: &mut Report, facts: &Facts) {
         .is_some_and(|seconds| seconds / 2 <= interval);
     let text = match &state.error {
         Some(error) => format!("{last}; saving one failed: {error}"),
-        None if is_recent => return,
+        None if is_recent || state.is_saving => return,
         None => format!("{last}; one is due every {}", age(interval as f64)),
     };
     let remedy =

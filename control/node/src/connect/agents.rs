@@ -21,7 +21,7 @@ use tracing::warn;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use super::authority::Authority;
-use super::clock::now;
+use super::clock::{covering, seconds};
 use super::error::Error;
 use super::leaf::renewal;
 use super::settings::CaOptions;
@@ -86,13 +86,10 @@ impl AgentIssuer {
         let names = self.names(&registry, &node, request)?;
         let (serial, _) = self.authority.next_serial().await?;
 
-        let now = now();
-        let mut params = sign::leaf_params(
-            root,
-            serial,
-            CaOptions::from_body(&registry.ca_settings().body).leaf_ttl,
-            now,
-        );
+        let now = self.authority.shared.cluster.clock().now();
+        let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
+        let (begin, length) = covering(now, ttl);
+        let mut params = sign::leaf_params(root, serial, length, begin);
         params
             .distinguished_name
             .push(DnType::CommonName, "client agent");
@@ -104,7 +101,7 @@ impl AgentIssuer {
             not_after: params.not_after.unix_timestamp(),
             ..Certificate::default()
         };
-        let renew_after = renew_after(&validity, now.unix_timestamp(), fastrand::f64());
+        let renew_after = renew_after(&validity, seconds(now.latest), fastrand::f64());
         Ok(Some(AgentCertificate {
             chain: sign::chain(root, &params, &key)?,
             root: root.id.to_string(),

@@ -1,18 +1,17 @@
-//! The CA: creates the first root, rotates it, and prunes old ones.
+//! The CA: creates the first root, rotates it, mends its dates, and prunes old ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::{Cluster, LeaderTerm};
+use callboard_cluster::{Cluster, LeaderTerm, TimeOfDay};
 use callboard_proto::Index;
 use callboard_proto::config_entry::Action;
 use callboard_proto::text::Text;
 use callboard_registry::{CaRoot, CaSettings, Command, ConnectCommand, Outcome, Registry};
-use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::clock::{now, seconds};
+use super::clock::{covering, now, seconds};
 use super::error::Error;
 use super::leaf::Leaves;
 use super::settings::{CaOptions, RequestedSettings};
@@ -83,8 +82,13 @@ impl Authority {
             return Err(Error::Disabled);
         }
         let registry = shared.cluster.registry();
-        if registry.ca_active().is_some() {
-            return Ok(registry);
+        if let Some(root) = registry.ca_active() {
+            let is_valid = (root.not_before..root.not_after).contains(&now().unix_timestamp());
+            if is_valid || !self.is_primary(&registry) {
+                return Ok(registry);
+            }
+            self.mend_dates(&registry, root).await?;
+            return Ok(shared.cluster.registry());
         }
 
         // All datacenters share the roots of the primary.
@@ -101,9 +105,10 @@ impl Authority {
         let body = serde_json::json!({"Config": file_settings}).to_string();
         let requested = settings::parse(body.as_bytes())?;
         let options = requested.options;
+        let (begin, length) = covering(shared.cluster.clock().now(), options.root_ttl);
         let root = match &requested.own {
-            Some(own) => sign::provided_root(own, &trust_domain, 1, options.root_ttl, now())?,
-            None => sign::root(&trust_domain, 1, &options.key, options.root_ttl, now())?,
+            Some(own) => sign::provided_root(own, &trust_domain, 1, length, begin)?,
+            None => sign::root(&trust_domain, 1, &options.key, length, begin)?,
         };
 
         let begin = ConnectCommand::Begin {
@@ -125,6 +130,42 @@ impl Authority {
         }
     }
 
+    /// Gives a root that is not valid now, as one from a wrong clock is, a new certificate for the
+    /// same key and name. What it has signed stays valid. The dates only widen, because the clock
+    /// may be wrong now.
+    async fn mend_dates(&self, registry: &Registry, root: &CaRoot) -> Result<(), Error> {
+        let cluster = &self.shared.cluster;
+        let settings = registry.ca_settings();
+        let options = CaOptions::from_body(&settings.body);
+        let now = cluster.clock().now();
+        let date = |seconds: i64| Duration::from_secs(seconds.max(0).unsigned_abs());
+        let span = TimeOfDay {
+            earliest: now.earliest.min(date(root.not_before)),
+            latest: date(root.not_after).max(now.latest + options.root_ttl),
+            ..now
+        };
+
+        let (begin, length) = covering(span, Duration::ZERO);
+        let serial = registry.ca_serial() + 1;
+        let Some(mended) = sign::again(root, registry.trust_domain(), serial, length, begin)?
+        else {
+            return Ok(());
+        };
+
+        // The new certificate verifies all that the old one did. After a conflict, another request
+        // has changed the root.
+        let command = ConnectCommand::Configure {
+            settings: settings.clone(),
+            root: Some(Box::new(mended)),
+            kept_until: 0,
+            seen: registry.ca_index(),
+        };
+        if cluster.propose(Command::Connect(command)).await? != Outcome::Conflict {
+            warn!("the root certificate of the service mesh was not valid; gave it new dates");
+        }
+        Ok(())
+    }
+
     /// Replaces the CA configuration, and the root if the new configuration needs another one:
     /// another key type, or a root provided by the operator. The old root signs the new one
     /// too, so that clients that trust only the old root accept both.
@@ -138,7 +179,7 @@ impl Authority {
         // again from the new state.
         for _ in 0..TRIES {
             let registry = self.started().await?;
-            let now = now();
+            let now = self.shared.cluster.clock().now();
             let root = successor(&requested, &registry, now)?;
             let rotates = root.is_some();
 
@@ -151,7 +192,7 @@ impl Authority {
                     ..CaSettings::default()
                 },
                 root: root.map(Box::new),
-                kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
+                kept_until: seconds(now.latest + before.leaf_ttl + PRUNE_SLACK),
                 seen: registry.ca_index(),
             };
 
@@ -188,7 +229,7 @@ impl Authority {
     }
 
     async fn prune(&self, term: &LeaderTerm) {
-        let now = now().unix_timestamp();
+        let now = seconds(self.shared.cluster.clock().now().earliest);
         let over = |root: &Arc<CaRoot>| !root.active && root.kept_until <= now;
         let registry = term.registry();
         if !self.is_primary(&registry) || !registry.ca_roots().any(over) {
@@ -210,17 +251,18 @@ impl Authority {
 fn successor(
     requested: &RequestedSettings,
     registry: &Registry,
-    now: OffsetDateTime,
+    now: TimeOfDay,
 ) -> Result<Option<CaRoot>, Error> {
     let active = registry.ca_active().ok_or(Error::Busy)?;
     let options = &requested.options;
     let domain = registry.trust_domain();
     let serial = registry.ca_serial() + 1;
 
+    let (begin, length) = covering(now, options.root_ttl);
     let mut root = match &requested.own {
-        Some(own) => sign::provided_root(own, domain, serial, options.root_ttl, now)?,
+        Some(own) => sign::provided_root(own, domain, serial, length, begin)?,
         None if options.key.matches(&active.key_type, active.key_bits) => return Ok(None),
-        None => sign::root(domain, serial, &options.key, options.root_ttl, now)?,
+        None => sign::root(domain, serial, &options.key, length, begin)?,
     };
     if root.id == active.id {
         return Ok(None);
@@ -228,7 +270,8 @@ fn successor(
 
     // With the old root's signature, peers that trust only that one accept the new certificates.
     if !requested.force_without_cross_signing {
-        let crossed = sign::cross(&root, active, serial, options.intermediate_ttl, now)?;
+        let (begin, length) = covering(now, options.intermediate_ttl);
+        let crossed = sign::cross(&root, active, serial, length, begin)?;
         root.cross_signed = vec![crossed.into()];
     }
     Ok(Some(root))

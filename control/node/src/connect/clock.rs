@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use callboard_cluster::TimeOfDay;
 use time::OffsetDateTime;
 
 /// The time of day.
@@ -11,6 +12,13 @@ pub fn now() -> OffsetDateTime {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     OffsetDateTime::UNIX_EPOCH + since
+}
+
+/// When a certificate begins and how long it lasts, so that it is valid for `ttl` whichever reading
+/// of the clock is right.
+pub(super) fn covering(now: TimeOfDay, ttl: Duration) -> (OffsetDateTime, Duration) {
+    let begin = OffsetDateTime::UNIX_EPOCH + now.earliest;
+    (begin, ttl + (now.latest - now.earliest))
 }
 
 pub(crate) fn seconds(duration: Duration) -> i64 {

@@ -8,7 +8,7 @@ use callboard_registry::Topic;
 use tokio::time::Instant;
 
 use super::authority::Authority;
-use super::clock::now;
+use super::clock::{covering, now, seconds};
 use super::error::Error;
 use super::leaf::{Leaf, renewal};
 use super::settings::CaOptions;
@@ -39,20 +39,25 @@ impl Authority {
                 () = tokio::time::sleep_until(deadline) => return Ok(leaf),
                 () = tokio::time::sleep(Duration::from_secs(left.unsigned_abs())) => {}
                 () = roots.changed() => {}
+                () = self.shared.cluster.clock().stepped_since(leaf.clock_steps) => {}
             }
         }
     }
 
-    /// The certificate of a service, which is issued if there is none, if it is due for renewal, or
-    /// if another root is active.
+    /// The certificate of a service, which is issued if there is none, if it is due for renewal, if
+    /// another root is active, or if the clock has stepped.
     async fn current(&self, service: &str) -> Result<Arc<Leaf>, Error> {
         // The lock is held to the end, so that concurrent requests get one certificate.
         let slot = self.shared.leaves.slot(service, now().unix_timestamp())?;
         let mut held = slot.lock().await;
         let registry = self.started().await?;
         let root = registry.ca_active().ok_or(Error::Busy)?;
-        let fresh =
-            |leaf: &&Arc<Leaf>| leaf.root == root.id && now().unix_timestamp() < leaf.renew_at;
+        let now = self.shared.cluster.clock().now();
+        let fresh = |leaf: &&Arc<Leaf>| {
+            leaf.root == root.id
+                && leaf.clock_steps == now.steps
+                && seconds(now.shown) < leaf.renew_at
+        };
         if let Some(leaf) = held.as_ref().filter(fresh) {
             return Ok(leaf.clone());
         }
@@ -69,17 +74,12 @@ impl Authority {
 
         let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
         let domain = registry.trust_domain();
-        let now = now();
-        let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
+        let (begin, length) = covering(now, ttl);
+        let signed = sign::service(root, domain, datacenter, service, number, length, begin)?;
 
         // The lifetime is less than the TTL if the root expires before.
-        let lifetime = Duration::from_secs(
-            signed
-                .not_after
-                .saturating_sub(now.unix_timestamp())
-                .max(0)
-                .unsigned_abs(),
-        );
+        let end = Duration::from_secs(signed.not_after.max(0).unsigned_abs());
+        let lifetime = end.saturating_sub(now.shown).min(ttl);
         let leaf = Arc::new(Leaf {
             service: service.into(),
             serial: number,
@@ -90,8 +90,8 @@ impl Authority {
             valid_before: signed.not_after,
             index,
             root: root.id.clone(),
-            renew_at: now.unix_timestamp()
-                + crate::connect::clock::seconds(renewal(lifetime, fastrand::f64())),
+            renew_at: seconds(now.shown + renewal(lifetime, fastrand::f64())),
+            clock_steps: now.steps,
         });
         *held = Some(leaf.clone());
         Ok(leaf)

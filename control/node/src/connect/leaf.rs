@@ -1,7 +1,7 @@
 //! The leaf certificates that this node has issued, one per service.
 //!
-//! A certificate is replaced at 60 to 90 % of its lifetime, or when another root becomes active.
-//! The point in time is random, so that certificates of many services do not expire together.
+//! A certificate is replaced at 60 to 90 % of its lifetime, when another root becomes active, and
+//! after a step of the clock. The point in time is random, so that certificates of many services do not expire together.
 //! Private keys exist only in memory.
 
 use std::collections::HashMap;
@@ -41,6 +41,8 @@ pub struct Leaf {
     pub index: Index,
     pub(super) root: Text,
     pub(super) renew_at: i64,
+    /// How often the clock had stepped when it was issued.
+    pub(super) clock_steps: u64,
 }
 
 /// The entry of one service. The task that issues a certificate holds the lock, so that it is

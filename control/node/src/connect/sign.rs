@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use callboard_common::tls::Certificate;
 use callboard_proto::Index;
 use callboard_proto::clock;
 use callboard_registry::{CaRoot, Hidden};
@@ -162,6 +163,26 @@ fn for_key(
     )?;
     let certificate = params.self_signed(key)?;
     row(certificate.der(), key, serial)
+}
+
+/// The same root with other dates; `None` if the operator has provided its certificate.
+pub(super) fn again(
+    root: &CaRoot,
+    trust_domain: &str,
+    serial: u64,
+    ttl: Duration,
+    now: OffsetDateTime,
+) -> Result<Option<CaRoot>, SignError> {
+    let key = KeyPair::from_pem(root.private_key.reveal())?;
+    let generated = format!("CN={}", root_name(&key, trust_domain));
+    if Certificate::from_pem(&root.certificate).is_none_or(|it| it.subject != generated) {
+        return Ok(None);
+    }
+
+    Ok(Some(CaRoot {
+        cross_signed: root.cross_signed.clone(),
+        ..for_key(&key, trust_domain, serial, ttl, now)?
+    }))
 }
 
 /// Validates the root provided by the operator, or creates one for its key.

@@ -42,7 +42,7 @@ pub fn serve(
             let registry = cluster.registry();
             let access = acl.dns_access(&registry);
             RegistryView {
-                diverged: cluster.is_diverged(),
+                diverged: cluster.ensure_serving().is_err(),
                 ..RegistryView::new(registry, access, &acl)
             }
         };

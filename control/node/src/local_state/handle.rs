@@ -679,6 +679,7 @@ pub fn is_final(error: &Error) -> bool {
         | Error::Forwarded(_)
         | Error::NeedsUpgrade(_)
         | Error::Behind
-        | Error::Diverged => false,
+        | Error::Diverged
+        | Error::Displaced(_) => false,
     }
 }

@@ -1,31 +1,28 @@
-//! Saves snapshots on the leader, and deletes old ones.
+//! Saves snapshots on the leader at an interval, and on any server before a restore.
 //!
 //! The directory is the only record of the schedule, so a restart neither skips a snapshot nor adds
-//! one. File names have the id of the cluster: a server that starts anew with empty data never
-//! deletes the snapshots that could restore it.
+//! one.
 
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-use std::{fs, io};
+use std::time::{Duration, Instant};
 
-use callboard_cluster::{Cluster, acl};
-use callboard_common::consul::VERSION;
-use callboard_common::private_files;
+use callboard_cluster::Cluster;
 use callboard_common::responses::snapshots::SnapshotReport;
 use callboard_proto::api::query::Consistency;
-use callboard_proto::rfc3339;
-use callboard_registry::{Registry, snapshot};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-/// The longest pause after a failure.
+use super::series::Series;
+
+/// The longest pause after a failure, and the time that an attempt may take without being overdue.
 const RETRY: Duration = Duration::from_secs(60);
-const COMPLETE: &str = "snap";
-/// The extension of a file while [`private_files::replace_with`] writes it.
-const INCOMPLETE: &str = "new";
+/// The directory for what restores have replaced, within that of the schedule.
+const REPLACED: &str = "replaced";
+/// How many of those stay, so that a restore can still be undone after further attempts.
+const REPLACED_KEPT: usize = 5;
 
 /// Where and when snapshots are saved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +33,8 @@ pub struct Schedule {
     pub interval: Duration,
     /// The number of snapshots to keep; 0 keeps all.
     pub retain: usize,
+    /// Whether the directory is in the data directory, whose disk the snapshots must not fill.
+    pub is_beside_log: bool,
 }
 
 /// The scheduled snapshots of this node; clones share them.
@@ -43,7 +42,22 @@ pub struct Schedule {
 pub struct ScheduledSnapshots {
     cluster: Cluster,
     schedule: Option<Schedule>,
-    failure: Arc<Mutex<Option<String>>>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    phase: Phase,
+    /// Why the last attempt has failed.
+    failure: Option<String>,
+}
+
+#[derive(Default, Clone, Copy)]
+enum Phase {
+    #[default]
+    WaitingToLead,
+    SavingSince(Instant),
+    Resting,
 }
 
 impl ScheduledSnapshots {
@@ -53,8 +67,14 @@ impl ScheduledSnapshots {
         ScheduledSnapshots {
             cluster,
             schedule,
-            failure: Arc::default(),
+            progress: Arc::default(),
         }
+    }
+
+    /// Whether this node saves any.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.schedule.is_some()
     }
 
     /// Describes what the directory holds now.
@@ -66,9 +86,15 @@ impl ScheduledSnapshots {
         let Some(schedule) = &self.schedule else {
             return report;
         };
+
         report.interval_seconds = Some(schedule.interval.as_secs());
-        report.error.clone_from(&self.failure.lock());
-        match self.in_directory(schedule, Series::newest).await {
+        report.error.clone_from(&self.progress.lock().failure);
+        report.is_saving = match self.progress.lock().phase {
+            Phase::WaitingToLead => true,
+            Phase::SavingSince(begun) => begun.elapsed() < RETRY,
+            Phase::Resting => false,
+        };
+        match self.newest(schedule).await {
             Ok(Some((age, file))) => {
                 report.age_seconds = Some(age.as_secs());
                 report.file = Some(file.display().to_string());
@@ -86,35 +112,67 @@ impl ScheduledSnapshots {
         };
         let work = async {
             while self.cluster.term_change(&mut None).await {
+                self.progress.lock().phase = Phase::SavingSince(Instant::now());
                 let result = self.save_if_due(schedule).await;
-                *self.failure.lock() = result.clone().err();
+                *self.progress.lock() = Progress {
+                    phase: Phase::Resting,
+                    failure: result.clone().err(),
+                };
+
                 let pause = result.unwrap_or_else(|error| {
                     error!(error, "a scheduled snapshot failed; retrying");
                     schedule.interval.min(RETRY)
                 });
                 tokio::time::sleep(pause).await;
+                self.progress.lock().phase = Phase::WaitingToLead;
             }
         };
         stop.run_until_cancelled(work).await;
     }
 
+    /// Saves the registry that a restore is about to replace. Returns the file, or `None` without a
+    /// schedule.
+    ///
+    /// # Errors
+    /// The directory and the reason.
+    pub async fn save_replaced(&self) -> Result<Option<PathBuf>, String> {
+        let Some(schedule) = &self.schedule else {
+            return Ok(None);
+        };
+        let replaced = Schedule {
+            directory: schedule.directory.join(REPLACED),
+            retain: REPLACED_KEPT,
+            ..schedule.clone()
+        };
+        let file = self.save(&replaced).await?;
+        info!(file = %file.display(), "saved the registry before a restore");
+        Ok(Some(file))
+    }
+
     /// Returns the time until the next snapshot is due.
     async fn save_if_due(&self, schedule: &Schedule) -> Result<Duration, String> {
-        if let Some((age, _)) = self.in_directory(schedule, Series::newest).await?
+        if let Some((age, _)) = self.newest(schedule).await?
             && age < schedule.interval
         {
             return Ok(schedule.interval - age);
         }
-        let registry = self
-            .cluster
-            .query(Consistency::Consistent)
-            .await
-            .map_err(|error| error.to_string())?
-            .registry;
-        let retain = schedule.retain;
-        self.in_directory(schedule, move |series| series.save(&registry, retain))
-            .await?;
+        let file = self.save(schedule).await?;
+        info!(file = %file.display(), "saved a scheduled snapshot");
         Ok(schedule.interval)
+    }
+
+    async fn save(&self, schedule: &Schedule) -> Result<PathBuf, String> {
+        let view = self.cluster.query(Consistency::Consistent).await;
+        let registry = view.map_err(|error| error.to_string())?.registry;
+        self.in_directory(schedule, move |series| series.save(&registry))
+            .await
+    }
+
+    /// The newest snapshot, after its age.
+    async fn newest(&self, schedule: &Schedule) -> Result<Option<(Duration, PathBuf)>, String> {
+        let files = self.in_directory(schedule, Series::snapshots).await?;
+        let newest = files.into_iter().next();
+        Ok(newest.map(|file| (file.time.elapsed().unwrap_or_default(), file.path)))
     }
 
     async fn in_directory<T: Send + 'static>(
@@ -123,145 +181,21 @@ impl ScheduledSnapshots {
         work: impl FnOnce(&Series) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
         self.cluster.wait_for_id().await;
-        let id = self.cluster.id();
-        let id = id.get(..8).ok_or("the cluster has no id yet")?;
-        let prefix = format!("callboard-{}-{id}-", self.cluster.local_member().datacenter);
         let series = Series {
             directory: schedule.directory.clone(),
-            prefix,
+            datacenter: self.cluster.local_member().datacenter.clone(),
+            cluster: self.cluster.id(),
+            retain: schedule.retain,
+            is_beside_log: schedule.is_beside_log,
         };
+        if series.cluster.is_empty() {
+            return Err("the cluster has no id yet".to_owned());
+        }
+
         let done = tokio::task::spawn_blocking(move || work(&series))
             .await
             .map_err(io::Error::other)
             .flatten();
         done.map_err(|error| format!("{}: {error}", schedule.directory.display()))
-    }
-}
-
-/// The snapshots of one cluster in a directory.
-struct Series {
-    directory: PathBuf,
-    prefix: String,
-}
-
-impl Series {
-    /// Lists the scheduled snapshot files with an `extension`, and their ages, newest first. Only
-    /// names of the generated form count, so a copy that an operator has renamed is left out.
-    fn files(&self, extension: &str) -> io::Result<Vec<(Duration, PathBuf)>> {
-        // The name ends with a time such as `20260131T235959Z`.
-        let is_time =
-            |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0") == "00000000T000000Z";
-        let is_own = |path: &Path| {
-            let time = path
-                .file_stem()
-                .and_then(|stem| stem.to_str()?.strip_prefix(&self.prefix));
-            time.is_some_and(is_time) && path.extension().is_some_and(|found| found == extension)
-        };
-
-        let entries = match fs::read_dir(&self.directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
-
-        let now = SystemTime::now();
-        let mut files = Vec::new();
-        for entry in entries {
-            let path = entry?.path();
-            if !is_own(&path) {
-                continue;
-            }
-            let time = match path.metadata().and_then(|metadata| metadata.modified()) {
-                Ok(time) => time,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(error),
-            };
-            // A time in the future counts by its distance, so that a wrong clock cannot stop the
-            // schedule.
-            let age = now
-                .duration_since(time)
-                .unwrap_or_else(|ahead| ahead.duration());
-            files.push((age, path));
-        }
-        files.sort();
-        Ok(files)
-    }
-
-    fn newest(&self) -> io::Result<Option<(Duration, PathBuf)>> {
-        Ok(self.files(COMPLETE)?.into_iter().next())
-    }
-
-    /// Saves a snapshot. Old ones are deleted only when the new one is on disk.
-    fn save(&self, registry: &Registry, retain: usize) -> io::Result<()> {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.directory)?;
-        let time =
-            rfc3339::format_seconds(acl::now().as_secs().cast_signed()).replace(['-', ':'], "");
-        let path = self
-            .directory
-            .join(format!("{}{time}.{COMPLETE}", self.prefix));
-        let written = private_files::replace_with(&path, |to| {
-            snapshot::write(registry, VERSION, to).map_err(|error| match error {
-                snapshot::SnapshotError::Read(error) => error,
-                error => io::Error::other(error),
-            })
-        });
-
-        // Incomplete files go also after a failure: they may be what has filled the disk.
-        let cleared = self
-            .files(INCOMPLETE)?
-            .into_iter()
-            .try_for_each(|(_, file)| fs::remove_file(file));
-        written.and(cleared)?;
-        info!(file = %path.display(), index = %registry.index(), "saved a scheduled snapshot");
-
-        // The new snapshot is one of those that are retained; 0 retains all. The others are ordered
-        // by the time in their names.
-        let Some(kept) = retain.checked_sub(1) else {
-            return Ok(());
-        };
-        let mut older: Vec<PathBuf> = self
-            .files(COMPLETE)?
-            .into_iter()
-            .map(|(_, file)| file)
-            .collect();
-        older.sort();
-        older
-            .into_iter()
-            .rev()
-            .filter(|file| *file != path)
-            .skip(kept)
-            .try_for_each(fs::remove_file)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_name_with_a_time_belongs_to_the_series() {
-        let directory = tempfile::tempdir().unwrap();
-        let names = [
-            "a-20261228T120000Z.snap",
-            "a-before-moving-AZ.snap",
-            "a-20261228T120000Z.snap.gz",
-            "b-20261228T120000Z.snap",
-        ];
-        for name in &names {
-            fs::write(directory.path().join(name), "").unwrap();
-        }
-        let series = Series {
-            directory: directory.path().to_owned(),
-            prefix: "a-".to_owned(),
-        };
-        let found: Vec<PathBuf> = series
-            .files(COMPLETE)
-            .unwrap()
-            .into_iter()
-            .map(|(_, path)| path)
-            .collect();
-        assert_eq!(found, [directory.path().join(names[0])]);
     }
 }

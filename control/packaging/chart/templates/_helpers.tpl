@@ -27,12 +27,14 @@ one of them has a default of its own.
 {{- /* The settings of scheduled snapshots, as a configuration file. A schedule in `config` stays as it is. */}}
 {{- define "callboard.snapshots" -}}
 {{- $snapshots := .Values.snapshots | default dict }}
-{{- if and $snapshots.enabled (not (dig "snapshots" "directory" "" (.Values.config | default dict))) }}
+{{- if dig "snapshots" "directory" "" (.Values.config | default dict) -}}
+{}
+{{- else if $snapshots.enabled }}
 {{- $settings := dict "directory" ($snapshots.directory | default "/var/lib/callboard/snapshots") }}
 {{- $_ := set $settings "interval" ($snapshots.interval | default "1h") }}
 {{- $_ := set $settings "retain" (dig "retain" 6 $snapshots) }}
 {{- dict "snapshots" $settings | toJson }}
 {{- else -}}
-{}
+{"snapshots": {"directory": ""}}
 {{- end }}
 {{- end }}

@@ -42,7 +42,7 @@ pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
     NEWEST_COMMANDS, OLDEST_COMMANDS, commands_needed, entry_beginning, known_entry,
 };
-pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
+pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand, Restoring};
 pub use service_release::{Decision, Figures, Release, ReleaseCommand, Tally};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 pub use write::Command;

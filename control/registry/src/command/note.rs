@@ -1,7 +1,7 @@
-//! Notes: what the history needs to know besides a command.
+//! Notes: what the history needs to know besides a command, and the end of lock delays.
 //!
-//! A note changes the history only: never an outcome, an index or another table. A release that
-//! ignores notes therefore reaches the same state otherwise.
+//! A note changes only those two tables: never an outcome, an index or another table. A release
+//! that ignores notes therefore reaches the same state otherwise.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
-/// An instruction for the history.
+/// An instruction for the history, or for lock delays.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Note {
     /// Records the versions that the command creates.
@@ -44,6 +44,8 @@ pub enum Note {
     /// From now on, [`Note::Trim`] forgets short-lived keys early. Keys that are deleted already
     /// are exempt: their versions were promised for the whole age. Repeating this changes nothing.
     ForgetShortLived,
+    /// Ends lock delays, each by its key and the index at which it began.
+    EndLockDelays(Vec<(Text, Index)>),
 }
 
 /// The token that made a write, and the time.

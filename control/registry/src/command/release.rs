@@ -17,7 +17,7 @@ pub const NEWEST_COMMANDS: u32 = OLDEST_COMMANDS + RELEASES.len() as u32 - 1;
 /// The releases that added commands, one for each number from [`OLDEST_COMMANDS`] on. Each number
 /// needs a name of its own: a member skips an entry that it cannot read if it knows the name. A new
 /// name is the version of the workspace, raised in the same change.
-const RELEASES: [&str; 1] = [OLDEST_PEER];
+const RELEASES: [&str; 2] = [OLDEST_PEER, "0.9.0"];
 
 /// The number of the commands that a member must read to apply a batch. `None` if every release
 /// reads them.
@@ -57,6 +57,7 @@ fn number(command: &Command) -> Option<u32> {
     match command.plain() {
         // The state is a checkpoint, which may have the newest format.
         Command::Restore(RestoreCommand::Begin { .. }) => Some(NEWEST_COMMANDS),
+        Command::Restore(RestoreCommand::FinishKeeping { .. }) => Some(9),
         Command::Acl(AclCommand::WithSecrets { .. })
         | Command::Decide(_)
         | Command::KeepAddresses(_)

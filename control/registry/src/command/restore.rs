@@ -45,6 +45,24 @@ pub enum RestoreCommand {
         /// The id of the restore.
         id: Text,
     },
+    /// As `FinishAbove`, and the living cluster stays as it is. Only stored logs replace a state in
+    /// one of the other ways.
+    FinishKeeping {
+        /// The id of the restore.
+        id: Text,
+        /// How the state relates to the present one.
+        how: Restoring,
+    },
+}
+
+/// What decides how much of the present state a restore keeps.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restoring {
+    /// Whether this cluster has saved the state.
+    pub is_own: bool,
+    /// Whether its rows of access control and its intentions apply, although they were deleted or
+    /// changed since.
+    pub revives: bool,
 }
 
 /// Bytes of a state, which may contain secrets and are not printed.

@@ -1,4 +1,4 @@
-//! Replaces the whole state with one from a backup.
+//! Receives the state of a backup, and puts it in the place of the present one.
 //!
 //! A state is larger than a log entry, so it arrives in pieces, which are stored here (and in
 //! checkpoints) until the last one has arrived. Then it is parsed and replaces everything at once.
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 
-use crate::command::{Outcome, RESTORE_MAX, Refusal, RestoreCommand};
-use crate::state::Registry;
+use crate::command::{Outcome, RESTORE_MAX, Refusal, RestoreCommand, Restoring};
+use crate::state::{Change, Registry};
 use crate::table::{RecentKeys, Staged, TableIndexes};
 use crate::topic::ChangedTopics;
 
@@ -24,6 +24,20 @@ enum Finish {
     Above,
     /// Its indexes rise, and revocations are taken back.
     Reviving,
+    /// Its indexes rise, and the living cluster stays.
+    Keeping(Restoring),
+}
+
+impl Restoring {
+    /// Corrects the claim that a state is of this cluster. One that was recovered from older data
+    /// has never seen a later snapshot of itself.
+    #[must_use]
+    pub fn holds_for(self, saved: &Registry, present: &Registry) -> Restoring {
+        Restoring {
+            is_own: self.is_own && saved.index <= present.index,
+            ..self
+        }
+    }
 }
 
 impl Registry {
@@ -43,6 +57,31 @@ impl Registry {
         self.staged
             .as_ref()
             .map(|staged| (staged.id.clone(), staged.length))
+    }
+
+    /// The state after the restore of this saved one over `present`. `id` identifies the restore.
+    ///
+    /// # Errors
+    /// The reason for which that restore is refused.
+    pub fn restored_over(
+        mut self,
+        present: &Registry,
+        id: Text,
+        how: Restoring,
+    ) -> Result<Registry, String> {
+        let how = how.holds_for(&self, present);
+        let mut change = Change {
+            at: self.index.max(present.index).next(),
+            changed: false,
+            touched: &mut ChangedTopics::default(),
+        };
+        self.keep_credentials(present, how, &mut change)?;
+        self.keep_processes(present, how.is_own, &mut change);
+
+        self.rise_above(present);
+        self.keep_federation(present, id, how.revives)?;
+        self.verify()?;
+        Ok(self)
     }
 
     /// Raises the indexes of this restored state above those of `present`, the state that it
@@ -125,6 +164,9 @@ impl Registry {
             RestoreCommand::FinishReviving { id } => {
                 self.finish_restore(id, Finish::Reviving, touched)
             }
+            RestoreCommand::FinishKeeping { id, how } => {
+                self.finish_restore(id, Finish::Keeping(how), touched)
+            }
         };
 
         match applied {
@@ -151,9 +193,13 @@ impl Registry {
         let mut restored = self
             .read_sharing(&mut staged.into_reader())
             .map_err(|error| error.to_string())?;
-        if finish != Finish::AsSaved {
-            restored.rise_above(self);
-            restored.keep_federation(self, id, finish == Finish::Reviving)?;
+        match finish {
+            Finish::AsSaved => {}
+            Finish::Above | Finish::Reviving => {
+                restored.rise_above(self);
+                restored.keep_federation(self, id, finish == Finish::Reviving)?;
+            }
+            Finish::Keeping(how) => restored = restored.restored_over(self, id, how)?,
         }
         restored.suspend_move(self);
 

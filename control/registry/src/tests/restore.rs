@@ -157,3 +157,73 @@ fn a_restore_shares_equal_keys_and_replaces_the_others() {
         before.kv_get("k/2").unwrap()
     ));
 }
+
+fn after(mut registry: Registry, history: Vec<Command>) -> Registry {
+    for command in history {
+        apply(&mut registry, command);
+    }
+    registry
+}
+
+fn with_access_control() -> impl Strategy<Value = Vec<Command>> {
+    proptest::collection::vec(prop_oneof![3 => command(), 1 => acl::command()], 1..80)
+}
+
+/// Each lock of `present` has the same holder afterwards, or a delay if its session has ended.
+fn assert_locks_stay(present: &Registry, restored: &Registry) {
+    for (id, key) in &present.locks {
+        if restored.session(id).is_some() {
+            assert_eq!(restored.kv_get(key), present.kv_get(key));
+        } else {
+            let has_delay = !present.sessions[id].lock_delay.is_zero();
+            assert!(restored.lock_delay(key).is_some() || !has_delay, "{key}");
+        }
+    }
+    for key in present.lock_delays.keys() {
+        assert!(restored.lock_delay(key).is_some(), "{key}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_snapshot_of_the_same_cluster_turns_back_keys_but_no_session_token_or_root(
+        first in with_access_control(),
+        later in with_access_control(),
+    ) {
+        let saved = after(Registry::default(), first);
+        let present = after(saved.clone(), later);
+        let how = Restoring { is_own: true, revives: false };
+        let restored = saved.clone().restored_over(&present, "r".into(), how).unwrap();
+
+        assert_locks_stay(&present, &restored);
+        prop_assert!(restored.sessions.keys().all(|id| present.session(id).is_some()));
+        prop_assert!(restored.acl_tokens().eq(present.acl_tokens()));
+        prop_assert!(restored.ca_roots().eq(present.ca_roots()));
+        for entry in saved.kv_under("").filter(|entry| entry.session.is_empty()) {
+            if present.kv_get(&entry.key).is_none_or(|now| now.session.is_empty()) {
+                prop_assert_eq!(&restored.kv_get(&entry.key).unwrap().value, &entry.value);
+            }
+        }
+
+        let again = Registry::read_from(&mut bytes(&restored).as_slice()).unwrap();
+        prop_assert_eq!(bytes(&again), bytes(&restored));
+    }
+
+    #[test]
+    fn any_snapshot_fits_over_any_state_and_leaves_its_locks(
+        saved in with_access_control(),
+        present in with_access_control(),
+        is_own: bool,
+    ) {
+        let saved = after(Registry::default(), saved);
+        let present = after(Registry::default(), present);
+        let how = Restoring { is_own, revives: true };
+        let restored = saved.clone().restored_over(&present, "r".into(), how).unwrap();
+
+        assert_locks_stay(&present, &restored);
+        prop_assert!(restored.index() > present.index());
+        for token in saved.acl_tokens() {
+            prop_assert_eq!(restored.acl_token(&token.accessor), Some(token));
+        }
+    }
+}

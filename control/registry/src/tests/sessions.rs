@@ -156,10 +156,10 @@ fn the_end_of_a_session_releases_its_locks_at_one_index() {
                     (_, found) => panic!("{behavior:?} after {cause:?}: {found:?}"),
                 }
             }
-            let lost: Vec<_> = changed
-                .lost()
+            let lost: Vec<_> = registry
+                .lock_delays
                 .iter()
-                .map(|(key, delay)| (key.to_string(), delay.as_secs()))
+                .map(|(key, delay)| (key.to_string(), delay.length.as_secs()))
                 .collect();
             assert_eq!(
                 lost,
@@ -259,8 +259,8 @@ fn a_lock_acquired_and_lost_in_one_transaction_is_reported() {
     );
     assert_eq!(&*registry.kv_get("k").unwrap().session, "");
     assert_eq!(
-        changed.lost(),
-        [("k".into(), Duration::from_secs(15))],
+        registry.lock_delay("k").map(|delay| delay.length),
+        Some(Duration::from_secs(15)),
         "the lock delay applies"
     );
 }
@@ -302,8 +302,8 @@ proptest! {
             let before = registry.clone();
             let mut changed = ChangedTopics::default();
             registry.apply(command.clone(), &mut changed);
-            let mut reported: Vec<Text> = changed.lost().iter().map(|(key, _)| key.clone()).collect();
-            reported.sort();
+            let begun = registry.lock_delays_since(&before).filter(|(_, delay)| delay.is_some());
+            let reported: Vec<Text> = begun.map(|(key, _)| key.clone()).collect();
             let mut lost = Vec::new();
             for entry in before.kv_under("").filter(|entry| !entry.session.is_empty()) {
                 let now = registry.kv_get(&entry.key).map(|entry| entry.session.clone()).unwrap_or_default();

@@ -84,12 +84,11 @@ proptest! {
                         prop_assert!(matches!(one, Outcome::Txn(Ok(_))), "{:?}", one);
                     }
                     prop_assert_eq!(content(&registry), content(&model));
-                    prop_assert_eq!(changed.lost(), one_by_one.lost());
+                    prop_assert!(registry.lock_delays.keys().eq(model.lock_delays.keys()));
                 }
             }
             Outcome::Txn(Err(faults)) => {
                 prop_assert!(!faults.is_empty());
-                prop_assert_eq!(changed.lost(), []);
                 prop_assert_eq!(bytes(&registry), bytes(&before));
             }
             outcome => {

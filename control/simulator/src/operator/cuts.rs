@@ -73,6 +73,23 @@ pub(super) fn cut(site: &Site) -> String {
     format!("{pattern} ({}; {} led)", closed.join(", "), leader.name)
 }
 
+/// Drops the connections that other hosts open to one, and sometimes their datagrams too. Returns
+/// which.
+pub(super) fn close_incoming(site: &Site, host: &Node) -> String {
+    let mut others = site.servers();
+    others.push(site.agent.clone());
+    let incoming = others.iter().map(|other| (other.ip, host.ip));
+
+    let mut links = site.setup.network.links.lock();
+    links.hangs = true;
+    links.tcp_closed.extend(incoming.clone());
+    if fastrand::bool() {
+        return format!("{} accepts no connection", host.name);
+    }
+    links.udp_closed.extend(incoming);
+    format!("{} accepts no connection and no datagram", host.name)
+}
+
 /// Cuts some hosts off from all others.
 pub(super) fn isolate(site: &Site, hosts: &[Arc<Node>]) {
     for other in site.servers().iter().chain([&site.agent]) {

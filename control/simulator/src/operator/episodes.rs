@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use super::cuts;
 use super::expectations::Expect;
 use super::site::Site;
+use super::{cuts, setbacks};
 use crate::invariants::Invariants;
 use crate::node::Node;
 use crate::recovery;
@@ -29,17 +29,23 @@ pub(super) async fn run(
     expect: &Expect<'_>,
     invariants: &Mutex<Invariants>,
 ) -> String {
-    let story = match fastrand::u8(..12) {
+    let story = match fastrand::u8(..17) {
         0..=4 => lasting_cut(site, expect).await,
         5 | 6 => removal(site, expect).await,
         7 | 8 => {
             // A wiped server has another history, so registries are not compared.
             invariants.lock().observe(&[]);
+            expect.holders.lock().is_data_lost = true;
             wipe(site, expect).await
         }
         9 if site.servers().len() < SERVERS_MAX => addition(site, expect).await,
         9 | 10 => replace_one(site).await,
+        11 => tell(setbacks::lost_lock(site, expect).await),
+        12 => tell(setbacks::restore(site, expect).await),
+        13 | 14 => tell(setbacks::wrong_clock(site).await),
+        15 => deaf_leader(site, expect).await,
         _ => {
+            expect.holders.lock().is_data_lost = true;
             site.retire(&site.servers()).await;
             site.start_cluster();
             tell("all servers are replaced".to_owned())
@@ -70,6 +76,19 @@ async fn lasting_cut(site: &Site, expect: &Expect<'_>) -> String {
     let before = maybe_kill(site).await;
     let story = tell(format!("{before}{}", cuts::cut(site)));
     expect.service_goes_on(&story).await;
+    story
+}
+
+/// No other host can connect to the leader, which still reaches them all.
+async fn deaf_leader(site: &Site, expect: &Expect<'_>) -> String {
+    let before = maybe_kill(site).await;
+    expect.a_write(&before).await;
+    let Some((leader, _)) = site.leader() else {
+        return tell(before);
+    };
+
+    let story = tell(format!("{before}{}", cuts::close_incoming(site, &leader)));
+    expect.silence_expires_nothing(&leader, &story).await;
     story
 }
 
@@ -178,6 +197,9 @@ async fn wipe(site: &Site, expect: &Expect<'_>) -> String {
     let has_no_one_to_ask = |it: &Arc<Node>| it.settings.lock().retry_join.is_empty();
     if starts_isolated || wiped.iter().any(has_no_one_to_ask) {
         expect.split_is_reported(&story).await;
+        if let [server] = wiped {
+            expect.takes_no_write_alone(server, &story).await;
+        }
         for server in wiped {
             *server.settings.lock() = site.settings(BootstrapMode::Join);
         }

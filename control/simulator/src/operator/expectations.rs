@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::load::{AT_AGENT, AT_SERVERS, Load, is_passing};
+use super::locks::Holders;
 use super::site::Site;
 use crate::node::{Node, Process, until_all};
 use crate::system::elapsed;
@@ -20,11 +22,15 @@ const MOVE_MAX: Duration = Duration::from_secs(10);
 /// The longest time without a write at the agent, and so without a heartbeat of its application. It
 /// tries the servers one after the other, and only then looks for a detour.
 const AGENT_GAP_MAX: Duration = Duration::from_secs(15);
+/// The time in which the lock gets a holder: the session of a silent one ends after twice its TTL,
+/// and the lock delay follows.
+const HOLDER_WAIT_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Expect<'a> {
     pub(super) site: &'a Site,
     pub(super) load: &'a Load,
+    pub(super) holders: &'a Mutex<Holders>,
 }
 
 impl Expect<'_> {
@@ -57,6 +63,67 @@ impl Expect<'_> {
                 self.applications_pass(&[AT_AGENT], story);
             }
         }
+    }
+
+    /// While no host can connect to a leader, no application expires. If the other servers are a
+    /// majority, each of them takes writes.
+    pub(super) async fn silence_expires_nothing(&self, leader: &Node, story: &str) {
+        // An application whose server has just died may have expired already.
+        let begun = elapsed();
+        let present = self.site.leader().map(|(_, at)| at.cluster.registry());
+        let mut passing = AT_SERVERS.to_vec();
+        passing.retain(|it| present.as_ref().is_some_and(|rows| is_passing(rows, it)));
+        let has_lost_server = self.site.running().len() < self.site.servers().len();
+
+        while elapsed() < begun + FAULT_LASTS {
+            sleep(LOOK_EVERY).await;
+            if !has_lost_server {
+                self.applications_pass(&passing, story);
+            }
+        }
+
+        if self.site.has_connected_majority() {
+            for server in self.site.running().iter().filter(|it| it.ip != leader.ip) {
+                assert!(
+                    self.load.has_written(server, elapsed() - WRITE_GAP_MAX),
+                    "{story}: {} takes no write",
+                    server.name
+                );
+            }
+        }
+    }
+
+    /// All applications pass for a while.
+    pub(super) async fn applications_stay(&self, time: Duration, story: &str) {
+        let begun = elapsed();
+        while elapsed() < begun + time {
+            self.applications_pass(&AT_SERVERS, story);
+            self.applications_pass(&[AT_AGENT], story);
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// An application soon gets the lock.
+    pub(super) async fn a_holder(&self, story: &str) {
+        let begun = elapsed();
+        while self.holders.lock().last_taken < begun {
+            assert!(
+                elapsed() < begun + HOLDER_WAIT_MAX,
+                "{story}: the lock gets no holder"
+            );
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// A server that has lost its data, and has begun a cluster beside its former one, stops serving.
+    pub(super) async fn takes_no_write_alone(&self, server: &Node, story: &str) {
+        sleep(WRITE_GAP_MAX).await;
+        let begun = elapsed();
+        sleep(WRITE_GAP_MAX).await;
+        assert!(
+            !self.is_split() || !self.load.has_written(server, begun),
+            "{story}: it knows of its former cluster, and takes writes"
+        );
     }
 
     /// The cluster takes a write soon, whichever voters it has now.
@@ -131,6 +198,12 @@ impl Expect<'_> {
         let failure = format!("lacks a passing application, after: {story}");
         until_all(&servers, &failure, all_pass).await;
         self.one_cluster(story);
+
+        // A holder from before a loss of data stops by its own clock.
+        if self.holders.lock().is_data_lost {
+            sleep(FAULT_LASTS).await;
+            self.holders.lock().is_data_lost = false;
+        }
     }
 
     fn has_written(&self, since: Duration) -> bool {

@@ -3,9 +3,10 @@
 use std::time::Instant;
 
 use foca::Member as FocaMember;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{GossipTask, MergeRefusal};
+use crate::gossip::foreign::displaces;
 use crate::gossip::member_info::MemberInfo;
 use crate::gossip::member_list::MemberRow;
 use crate::gossip::push_pull::ClusterState;
@@ -39,6 +40,7 @@ impl GossipTask {
         } = state;
 
         // The sender is checked before anything is merged.
+        self.notice_displacement(&sender, &rows);
         self.check_sender(&sender)?;
 
         if self.members.len() == 1 {
@@ -55,6 +57,27 @@ impl GossipTask {
         self.process_notifications();
         self.publish_members();
         merged.map_err(|error| format!("the member list is malformed: {error}").into())
+    }
+
+    /// Stops serving if a server of another cluster, with these members, shows that this one belongs
+    /// there.
+    fn notice_displacement(&self, sender: &MemberInfo, rows: &[MemberRow]) {
+        let local = self.foca.identity();
+        let is_displaced = sender.is_server()
+            && sender.datacenter == local.datacenter
+            && self.statements.other_cluster_of(sender.raft_id).is_some()
+            && displaces(rows, &self.members.rows(), local);
+
+        let displaced_by = &self.outputs.displaced_by;
+        if is_displaced && displaced_by.borrow().is_none() {
+            error!(
+                server = sender.name,
+                address = %sender.rpc,
+                "this server has lost its data, and its cluster still runs; it stops serving. \
+                 Delete its data directory, and start it with retry_join and without bootstrap"
+            );
+            displaced_by.send_replace(Some(sender.rpc));
+        }
     }
 
     /// Refuses a node of another datacenter or cluster, or one whose name a running member has.

@@ -135,7 +135,7 @@ impl Feed {
                 .collect();
             let mut subscription = cluster.hub().subscribe(&topics);
 
-            if cluster.is_cut_off() || cluster.is_diverged() {
+            if cluster.is_cut_off() || cluster.ensure_serving().is_err() {
                 return None;
             }
             if let Some(update) = self.update(&cluster.registry()) {

@@ -1,10 +1,9 @@
 //! The facts of a federation: which datacenters belong to it, and what was revoked.
 
-use callboard_common::responses::datacenters::RestoreEffect;
-use callboard_registry::{Command, Fact, FactKey, Federate, Federation, GlobalKey, Registry};
+use callboard_registry::{Command, Fact, FactKey, Federate, Federation, GlobalKey};
 use tracing::{info, warn};
 
-use super::difference::{Difference, Hashes, bucket, differing, hashes};
+use super::difference::{Hashes, bucket, differing, hashes};
 use super::error::{ChangeError, UnfitDatacenter};
 use super::handle::Replication;
 use super::message::FactsResponse;
@@ -155,31 +154,5 @@ impl Replication {
             .holding()
             .filter_map(member)
             .collect()
-    }
-
-    /// Compares a saved state with the present one.
-    #[must_use]
-    pub fn restore_effect(&self, saved: &Registry) -> RestoreEffect {
-        let present = self.cluster.registry();
-        let mut effect = RestoreEffect::default();
-        // A secondary gets its entries from the primary again.
-        if !self.is_secondary() {
-            let rows = present.global_rows();
-            effect.lost = Difference::new(saved.global_rows(), &hashes(&rows)).erased(&rows);
-            let others = self
-                .members()
-                .into_iter()
-                .filter(|(name, is_expelled)| !is_expelled && name != self.links.own());
-            effect.kept_in = others.map(|(name, _)| name).collect();
-        }
-
-        if saved.stays_federated_over(&present) {
-            effect.still_revoked = saved
-                .contradicted(present.federation())
-                .iter()
-                .map(describe)
-                .collect();
-        }
-        effect
     }
 }

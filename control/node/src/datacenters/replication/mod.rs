@@ -17,6 +17,7 @@ mod handle;
 mod message;
 mod primary;
 mod promotion;
+mod restore_effect;
 mod secondary;
 
 pub use error::{ChangeError, UnfitDatacenter};
