@@ -6,7 +6,6 @@ use std::process::Command;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, text};
 use callboard_tests::node::{MANAGEMENT, Node};
-use callboard_tests::process::succeed;
 use callboard_tests::{binaries, problems, wait};
 use serde_json::{Value, json};
 
@@ -14,15 +13,19 @@ fn start(dir: &Path) -> Node {
     Node::guarded(dir, json!({"default_policy": "deny"}))
 }
 
+/// Returns all that the command prints.
 fn snapshot(node: &Node, arguments: &[&str], file: &Path) -> String {
-    succeed(
-        Command::new(binaries::control())
-            .arg("snapshot")
-            .args(arguments)
-            .arg(file)
-            .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string())
-            .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
-    )
+    let output = Command::new(binaries::control())
+        .arg("snapshot")
+        .args(arguments)
+        .arg(file)
+        .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string())
+        .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT)
+        .output()
+        .expect("the program starts");
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{printed}");
+    printed
 }
 
 /// Creates a token with a policy of its own, as a new host gets one.
@@ -165,9 +168,12 @@ fn a_new_cluster_gets_the_tokens_of_a_snapshot_and_keeps_its_own() {
     let api = node.http.with_token(MANAGEMENT);
     let own = token(api, "own");
     let namesake = token(api, "saved");
+    let holder = text(&api.put("/v1/session/create", "").ok().json()["ID"]);
+    _ = api.put(&format!("/v1/kv/lock?acquire={holder}"), "").ok();
 
     let said = snapshot(&node, &["restore", "-yes"], &file);
     assert!(said.contains("does not name this cluster"), "{said}");
     assert!(said.contains(&text(&namesake["AccessorID"])), "{said}");
     assert!(reads(api, &saved) && reads(api, &own) && !reads(api, &namesake));
+    assert_eq!(api.get("/v1/kv/lock").ok().json()[0]["Session"], holder);
 }

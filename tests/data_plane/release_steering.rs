@@ -150,15 +150,15 @@ fn every_way_to_find_a_service_respects_holding_back_and_an_abort_outlasts_a_res
         assert!(seen.index() > index, "the step has woken no query");
     }
     until_both_are_reached(upstream);
+    let snapshot = http.get("/v1/snapshot").ok().body;
     let _ = http.put("/v1/release/web?abort", "").ok();
     assert!(after(seen.index()).index() > seen.index());
     assert_only_old("aborted");
 
-    let snapshot = http.get("/v1/snapshot").ok().body;
-    let _ = http.delete("/v1/release/web").ok();
-    assert_eq!(versions(&http.get(passing).json()), ["1", "2"]);
     let _ = http.put("/v1/snapshot", snapshot).ok();
     assert_only_old("restored");
+    let _ = http.delete("/v1/release/web").ok();
+    assert_eq!(versions(&http.get(passing).json()), ["1", "2"]);
 }
 
 #[test]

@@ -27,7 +27,7 @@ use crate::client::{Api, ClientFlags, TIMEOUT, Target, decode, success};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ShapeFlag;
-use crate::output::{cells, print_line, table, write};
+use crate::output::{cells, print_line, print_note, table, write};
 use crate::progress::{Progress, Unit};
 
 /// The timeout for a restore.
@@ -224,17 +224,17 @@ async fn restore(
     success(DOING, answer)?;
     if let Some(place) = replaced {
         let place = String::from_utf8_lossy(place.as_bytes());
-        print_line(format!("To undo this, restore {place}"))?;
+        print_note(format!("To undo this, restore {place}"));
     }
     print_line("Restored snapshot").map(|()| 0)
 }
 
 fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
     if effect.is_foreign {
-        print_line(
+        print_note(
             "The snapshot does not name this cluster: all of its tokens become valid here, even \
              deleted ones",
-        )?;
+        );
     }
     for entry in &effect.lost {
         print_line(format!("Lost in this datacenter: {entry}"))?;
@@ -256,7 +256,7 @@ fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
     }
 
     if !effect.can_be_undone {
-        print_line("This server saves no snapshots, so the restore cannot be undone")?;
+        print_note("This server saves no snapshots, so the restore cannot be undone");
     }
     Ok(())
 }

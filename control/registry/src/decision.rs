@@ -109,6 +109,25 @@ impl Registry {
         })
     }
 
+    /// Makes the decisions about what is registered at a place those of another state.
+    pub(crate) fn copy_decisions(
+        &mut self,
+        from: &Registry,
+        place: &(NodeName, InstanceId),
+        change: &mut Change<'_>,
+    ) {
+        if let (Ok(own), Ok(wanted)) = (self.current(place), from.current(place)) {
+            let registered = own.registered;
+            self.change_decisions(
+                DecisionRow {
+                    registered,
+                    ..wanted
+                },
+                change,
+            );
+        }
+    }
+
     /// The decisions about what is registered at a place; an empty row if there are none.
     fn current(&self, place: &(NodeName, InstanceId)) -> Result<DecisionRow, Refusal> {
         let node = self

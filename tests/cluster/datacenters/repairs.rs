@@ -8,7 +8,7 @@ use callboard_tests::node::MANAGEMENT;
 use callboard_tests::wait::until_true;
 use serde_json::{Value, json};
 
-use super::primary::{defaults, guarded, open, status_as, token, until_entries};
+use super::primary::{defaults, entries, guarded, open, status_as, token, until_entries};
 
 const ROUTE: &str = "/v1/operator/datacenters";
 
@@ -140,25 +140,21 @@ fn a_secondary_keeps_what_a_restore_loses_until_the_operator_chooses() {
     let revoked = new_token(&two);
     let snapshot = one.member.http.get("/v1/snapshot").ok().body;
     revoke(&two, &revoked);
+    let has_newer = |at: &WanServer| entries(at).contains(&"newer".to_owned());
     for (choice, keeps) in [("follow?discard", false), ("promote?force", true)] {
-        let newer = new_token(&two);
-        let effect = one
-            .member
-            .http
-            .put("/v1/snapshot/check", &snapshot)
-            .ok()
-            .json();
-        assert_eq!(
-            effect["Lost"],
-            json!([format!("token {}", member::text(&newer["AccessorID"]))])
-        );
+        let token = new_token(&two);
+        two.member.http.put_json("/v1/config", &defaults("newer"));
+        let check = one.member.http.put("/v1/snapshot/check", &snapshot);
+        let effect = check.ok().json();
+        assert_eq!(effect["Lost"], json!(["service-defaults newer"]));
         assert_eq!(effect["KeptIn"], json!(["dc2"]));
+
         _ = one.member.http.put("/v1/snapshot", &snapshot).ok();
         for at in [&one, &two] {
-            until_reported(at, &member::text(&newer["AccessorID"]));
-            assert!(!is_valid(at, &revoked));
+            until_reported(at, "service-defaults newer");
+            assert!(is_valid(at, &token) && !is_valid(at, &revoked));
         }
-        assert!(is_valid(&two, &newer) && !is_valid(&one, &newer));
+        assert!(has_newer(&two) && !has_newer(&one));
         assert!(
             two.member
                 .http
@@ -168,7 +164,7 @@ fn a_secondary_keeps_what_a_restore_loses_until_the_operator_chooses() {
         );
         operate(&two, choice);
         until_true("both to agree", LONG, || {
-            [&one, &two].iter().all(|at| is_valid(at, &newer) == keeps)
+            [&one, &two].iter().all(|at| has_newer(at) == keeps)
         });
     }
     // The snapshot names dc1 as the primary.

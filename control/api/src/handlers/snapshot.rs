@@ -8,9 +8,7 @@ use std::path::PathBuf;
 use callboard_cluster::{Cluster, Restore};
 use callboard_common::consul::VERSION;
 use callboard_common::responses::datacenters::{REPLACED, RestoreEffect};
-use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::check::SERF_HEALTH;
 use callboard_registry::snapshot::{self, SnapshotError, SnapshotMeta};
 use callboard_registry::{
     BridgeCommand, CheckpointError, Command, PIECE_MAX, Piece, Registry, Restoring,
@@ -237,7 +235,6 @@ fn restore_from(
         Ok((meta, replaced)) => {
             runtime.block_on(restore.finish(restoring(cluster, &meta, revives)))?;
             info!(bytes = meta.size, "replaced the registry with a snapshot");
-            runtime.block_on(register_again(api))?;
             Ok(replaced)
         }
         Err(failure) => {
@@ -275,35 +272,4 @@ fn next_piece(state: &mut dyn Read) -> Result<Piece, SnapshotError> {
     let mut bytes = Vec::with_capacity(PIECE_MAX);
     state.take(PIECE_MAX as u64).read_to_end(&mut bytes)?;
     Ok(Piece(bytes.into()))
-}
-
-/// Registers this node again: the archive may come from a cluster that does not know it.
-async fn register_again(api: &Api) -> Result<(), Failure> {
-    let cluster = &api.cluster;
-    let own = api.identity.registration();
-    let registry = cluster.registry();
-    let node = &own.node;
-    if registry
-        .node(&node.name)
-        .is_some_and(|known| known.id != node.id)
-        && let Some(alive) = registry.check(&node.name, SERF_HEALTH)
-    {
-        // The archive contains another node with this name. Mark it as failed, so that its sessions
-        // end and the name is free.
-        let node = node.name.clone();
-        let id = alive.id.clone();
-        let status = CheckStatus::Critical;
-        let output = "Agent not live or unreachable".into();
-        cluster
-            .propose(Command::UpdateCheck {
-                node,
-                id,
-                status,
-                output,
-                condition: None,
-            })
-            .await?;
-    }
-    cluster.propose(Command::Register(Box::new(own))).await?;
-    Ok(())
 }

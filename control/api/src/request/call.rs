@@ -295,8 +295,10 @@ impl<'a> Call<'a> {
         }
         let access = self.access_in(&registry)?;
         let description = access.token().map_or("", |token| &token.description);
+        // A time that is too early would let the versions before this one expire.
+        let time = self.api.cluster.clock().now().latest;
         Ok(Some(Arc::new(Author {
-            time: Duration::from_secs(callboard_cluster::acl::now().as_secs()),
+            time: Duration::from_secs(time.as_secs()),
             accessor: access.accessor().unwrap_or_default(),
             description: description[..description.floor_char_boundary(DESCRIPTION_KEPT)].into(),
         })))

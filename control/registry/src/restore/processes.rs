@@ -34,6 +34,7 @@ impl Registry {
         if is_own {
             self.turn_back_catalog(present, change);
         } else {
+            self.yield_names(present, change);
             self.copy_catalog(present, Registry::has_process, change);
         }
         if let Some(steering) = steering {
@@ -56,6 +57,18 @@ impl Registry {
             || checks.any(|check| *check.kind == *CheckType::Ttl.name())
     }
 
+    /// Gives each name that an agent has now to that agent. The sessions of its namesake in the
+    /// snapshot end, since nothing else would end those without a TTL.
+    fn yield_names(&mut self, present: &Registry, change: &mut Change<'_>) {
+        for (key, node) in &present.nodes {
+            let has_namesake = self.node(key).is_some_and(|saved| saved.id != node.id);
+            if has_namesake && present.has_process(key, &InstanceId::none()) {
+                self.end_sessions_on(key, change);
+                self.put_node(key, Node::clone(node), change);
+            }
+        }
+    }
+
     /// Takes the catalog of `present`, in which only what was registered by hand becomes as saved.
     fn turn_back_catalog(&mut self, present: &Registry, change: &mut Change<'_>) {
         let saved = self.clone();
@@ -68,7 +81,7 @@ impl Registry {
         self.slots = present.slots.clone();
         self.mesh = present.mesh.clone();
         self.coordinates = present.coordinates.clone();
-        // These are about the running instances, and have checks in the catalog.
+        // These have checks in the catalog, and an old one would hold back a running instance.
         self.decisions = present.decisions.clone();
         self.releases = present.releases.clone();
 
@@ -95,7 +108,7 @@ impl Registry {
     }
 
     /// Registers the nodes and instances of another state that `is_wanted` selects, with their
-    /// checks. It gets no id for a node.
+    /// checks and decisions. It gets no id for a node.
     fn copy_catalog(
         &mut self,
         from: &Registry,
@@ -125,8 +138,9 @@ impl Registry {
                         .collect(),
                     checks_replace: true,
                 };
-                // This is refused only if a live node has the name or the id. Gossip settles that.
+                // This is refused only if a live node has the id. Gossip settles that.
                 self.register(registration, change);
+                self.copy_decisions(from, &(key.clone(), id), change);
             }
         }
     }

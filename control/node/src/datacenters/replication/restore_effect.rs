@@ -53,7 +53,7 @@ impl Replication {
 fn lost_local_rows(present: &Registry, after: &Registry) -> Vec<String> {
     let mut lost = Vec::new();
     for token in present.acl_tokens().filter(|token| token.local) {
-        if after.acl_token_of(&token.secret).is_none() {
+        if after.acl_token(&token.accessor).is_none() {
             lost.push(format!("token {}", token.accessor));
         }
     }
