@@ -242,7 +242,7 @@ def sidecar(table, registry, instance, name):
     calls = {"mesh": True} if table == "mtls" else {}
     settings = {**common, "upstreams": [{"service": name, "listen": "127.0.0.1:0", "protocol": protocol, "calls": calls}]}
     if table == "mtls":
-        settings["service"] = {"name": "shop", "port": 1, "address": "127.0.0.1"}
+        settings["service"] = {"name": "shop", "port": 1, "address": "127.0.0.1", "check_tcp": False}
     return json.dumps(settings)
 
 

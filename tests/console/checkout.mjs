@@ -23,7 +23,7 @@ export async function deploy(number, version, delay) {
 
 /** Keeps calling the service through a sidecar at the client agent. */
 export async function callCheckout(perSecond) {
-  const own = "--service storefront --port 8080 --address 127.0.0.1 --admin 127.0.0.1:0 --threads 1";
+  const own = "--service storefront --port 8080 --check-tcp=false --address 127.0.0.1 --admin 127.0.0.1:0 --threads 1";
   const { upstreams } = await harness(`sidecar --control ${await harness("address agent")} ${own} --upstream checkout=127.0.0.1:0`);
   const call = async () => {
     for (;;) await Promise.all([fetch(`http://${upstreams.checkout}/`).then((response) => response.text()), sleep(200)]);

@@ -83,6 +83,50 @@ fn an_application_on_another_port_is_checked_there() {
 }
 
 #[test]
+fn an_application_passes_only_while_it_listens() {
+    for more in [&[][..], &["--inbound", "auto"]] {
+        let node = Node::dev();
+        let port = callboard_tests::port::free_port();
+        let flags = format!("--service web --port {port} --check-interval 100ms");
+        let flags: Vec<&str> = flags.split(' ').chain(more.iter().copied()).collect();
+        let _sidecar = Sidecar::start(&node, &flags);
+        until_check(&node, "Output", "starting: tcp");
+
+        for _start in 0..2 {
+            let application = Backend::start_at(([127, 0, 0, 1], port).into(), "web");
+            until_check(&node, "Status", "passing");
+            drop(application);
+            until_check(&node, "Status", "critical");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
+fn an_application_that_listens_only_on_its_registered_address_is_checked_there() {
+    for address in ["--address=127.0.0.2", "--node=n --node-address=127.0.0.2"] {
+        let node = Node::dev();
+        let application = Backend::start_at(([127, 0, 0, 2], 0).into(), "web");
+        let port = application.address.port();
+        let flags = format!("--service web --port {port} --check-interval 100ms {address}");
+        let _sidecar = Sidecar::start(&node, &flags.split(' ').collect::<Vec<_>>());
+        until_check(&node, "Status", "passing");
+        drop(application);
+        until_check(&node, "Status", "critical");
+    }
+}
+
+#[test]
+fn a_port_of_udp_passes_with_the_check_turned_off() {
+    let node = Node::dev();
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let port = socket.local_addr().unwrap().port().to_string();
+    let flags = ["--service", "web", "--port", &port, "--check-tcp=false"];
+    let _sidecar = Sidecar::start(&node, &flags);
+    until_check(&node, "Status", "passing");
+}
+
+#[test]
 fn the_registration_names_the_admin_port() {
     let node = Node::dev();
     let sidecar = Sidecar::start(

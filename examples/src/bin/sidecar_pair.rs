@@ -66,7 +66,7 @@ impl Sidecar {
         let program = std::env::current_exe()?.with_file_name("callboard-sidecar");
         let mut child = Command::new(program)
             .args(["--service", service, "--port", &port.to_string()])
-            .args(["--address", "127.0.0.1", "--check-tcp"])
+            .args(["--address", "127.0.0.1"])
             .args(["--upstream", &format!("{upstream}=127.0.0.1:0")])
             // At the end, no caller is left that needs time to notice.
             .args(["--settle", "0s"])

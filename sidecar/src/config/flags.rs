@@ -92,6 +92,21 @@ mod tests {
     }
 
     #[test]
+    fn every_port_is_checked_unless_that_is_turned_off() {
+        for (more, expected) in [
+            (&[][..], true),
+            (&["--mesh"], true),
+            (&["--live-http=/live"], true),
+            (&["--check-http=/up"], false),
+            (&["--check-http=/up", "--check-tcp"], true),
+            (&["--check-tcp=false"], false),
+        ] {
+            let config = load(&[&["--service", "web", "--port", "80"], more].concat()).unwrap();
+            assert_eq!(config.service.unwrap().check_tcp, expected, "{more:?}");
+        }
+    }
+
+    #[test]
     fn a_fixed_port_has_an_inbound_port_only_for_a_setting_that_needs_one() {
         let fixed = ["--service", "web", "--port", "80"];
         assert_eq!(load(&fixed).unwrap().inbound, None);

@@ -121,11 +121,13 @@ table! {
         )]
         pub(crate) live_http: Option<String>,
 
-        /// Whether the port must accept connections. Default: only with `port = "auto"` and without
-        /// `check_http`.
+        /// Whether the port must accept connections. Default: true without `check_http`. Set it to
+        /// false for a port of UDP.
         #[arg(
-            long, help_heading = "Local application", action = clap::ArgAction::SetTrue,
-            help = "Require the application's port to accept connections"
+            long, value_name = "BOOLEAN", num_args = 0..=1, require_equals = true,
+            default_missing_value = "true", help_heading = "Local application",
+            help = "Require the application's port to accept connections; false for a port of \
+                UDP [default: true without --check-http]"
         )]
         pub(crate) check_tcp: Option<bool>,
 
@@ -249,8 +251,6 @@ impl ServiceLayer {
     /// Gives the values of the flags the form that they have in a file.
     pub(super) fn read_flags(&mut self) -> Result<(), Error> {
         self.port = self.port_flag.take().and_then(|PortFlag(port)| port);
-        // An absent flag must not override `true` in the file.
-        self.check_tcp.take_if(|is_given| !*is_given);
         // In Kubernetes the zone comes from a variable, which is empty if the node has no zone.
         self.zone.take_if(|zone| zone.is_empty());
 
@@ -338,8 +338,8 @@ impl ServiceLayer {
             meta.insert("zone".to_owned(), zone);
         }
 
-        // Without a check, an application that is still starting would get calls.
-        let needs_check = port == 0 && self.check_http.is_none();
+        // Without a check, an application that has died, or is still starting, would get calls.
+        let needs_check = self.check_http.is_none();
         Ok(ServiceConfig {
             name,
             port,

@@ -39,7 +39,7 @@ pub(super) fn all(
         probes.push((format!("tcp {}", application.current()), None));
     }
 
-    // Without a check, an instance passes as long as its sidecar lives, unless it is out of reach.
+    // With its check turned off, an instance passes while its sidecar lives and it is in reach.
     if probes.is_empty() {
         let check = Check::new("address".to_owned(), None, Some(Arc::clone(reach)));
         let status = if reach.awaits_address() {
@@ -120,7 +120,7 @@ impl Check {
 
     async fn run(&self) -> Finding {
         let finding = match &self.probe {
-            Some(probe) => probe.run().await,
+            Some(probe) => self.run_probe(probe).await,
             None => Finding::of_output(CheckStatus::Passing, String::new()),
         };
         let Some(reach) = &self.reach else {
@@ -140,6 +140,20 @@ impl Check {
                 condition: Condition::caused_by(Cause::OpenPort),
                 ..finding
             };
+        }
+        finding
+    }
+
+    /// An application that does not listen on loopback may do so on its registered address alone.
+    async fn run_probe(&self, probe: &ApplicationProbe) -> Finding {
+        let finding = probe.run().await;
+        if finding.condition.cause == Cause::NotListening
+            && probe.lacks_registered_address()
+            && let Some(reach) = &self.reach
+            && let Some(address) = reach.application_address().await
+        {
+            probe.add_registered_address(address);
+            return probe.run().await;
         }
         finding
     }
@@ -178,8 +192,8 @@ impl Check {
                 tracing::warn!(
                     check,
                     reason,
-                    hint =
-                        "with --port auto, it must use the variable PORT, or {port} in its command",
+                    hint = "with --port auto, it must use the variable PORT, or {port} in its \
+                         command; a port of UDP needs --check-tcp=false",
                     "the application does not listen on its port; the instance gets no calls"
                 );
             }

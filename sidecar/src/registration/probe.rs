@@ -1,10 +1,11 @@
-//! Probes the local application, on whichever loopback address it has chosen.
+//! Probes the local application, on whichever address of this host it has chosen.
 //!
-//! A program that listens on `localhost` often takes only `::1`.
+//! A program that listens on `localhost` often takes only `::1`. One that callers reach directly may
+//! listen only on its registered address.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard::internal::check::probe;
@@ -25,6 +26,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct ApplicationAddress {
     /// At least one, the usual one first.
     candidates: Vec<ListenAddress>,
+    /// Where callers connect to it, once that is known. It follows the candidates.
+    registered: OnceLock<ListenAddress>,
     current: AtomicUsize,
     on_move: Box<dyn Fn(&ListenAddress) + Send + Sync>,
 }
@@ -36,12 +39,13 @@ impl ApplicationAddress {
         let candidates = match config.inbound.as_ref().map(|it| &it.application) {
             Some(Some(given)) => vec![given.clone()],
             Some(None) => vec![ipv4, ipv6],
-            // Without an inbound port, no caller could reach it on `::1`.
+            // Without an inbound port, `::1` counts only if it is the registered address.
             None => vec![ipv4],
         };
 
         ApplicationAddress {
             candidates,
+            registered: OnceLock::new(),
             current: AtomicUsize::new(0),
             on_move: Box::new(|_| {}),
         }
@@ -59,13 +63,18 @@ impl ApplicationAddress {
     }
 
     pub(crate) fn current(&self) -> &ListenAddress {
-        &self.candidates[self.current.load(Relaxed)]
+        let current = self.all().nth(self.current.load(Relaxed));
+        current.unwrap_or(&self.candidates[0])
+    }
+
+    fn all(&self) -> impl Iterator<Item = &ListenAddress> {
+        self.candidates.iter().chain(self.registered.get())
     }
 
     /// Looks for the application at its other addresses. Returns whether it was found.
     async fn search(&self) -> bool {
         let refused = self.current.load(Relaxed);
-        for (position, candidate) in self.candidates.iter().enumerate() {
+        for (position, candidate) in self.all().enumerate() {
             let Some(address) = candidate.tcp().filter(|_| position != refused) else {
                 continue;
             };
@@ -112,6 +121,16 @@ impl ApplicationProbe {
             return self.run_at_current().await;
         }
         finding
+    }
+
+    /// Returns whether the probe lacks the address at which callers connect to the application.
+    pub(super) fn lacks_registered_address(&self) -> bool {
+        self.application.registered.get().is_none()
+    }
+
+    /// Makes later runs look for the application at that address too.
+    pub(super) fn add_registered_address(&self, address: SocketAddr) {
+        self.application.registered.get_or_init(|| address.into());
     }
 
     async fn run_at_current(&self) -> Finding {

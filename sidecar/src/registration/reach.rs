@@ -13,7 +13,7 @@ use callboard::Client;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::check::LISTENS_ELSEWHERE;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -183,13 +183,29 @@ impl Reach {
         port.open_at(host).await
     }
 
+    /// Returns where callers connect to the application itself, if that is on this host.
+    pub(super) async fn application_address(&self) -> Option<SocketAddr> {
+        let Front::Application(listening) = self.front else {
+            return None;
+        };
+        let host = self.registered_host().await?;
+
+        // A name that cannot be resolved now is tried again in the next run of the check.
+        let resolved = timeout(STEP_TIMEOUT, lookup_host((host, listening.port()))).await;
+        resolved.ok()?.ok()?.find(|address| is_own(address.ip()))
+    }
+
     /// Returns the address that callers connect to; none if it is a name, or not known in time.
     async fn registered_ip(&self) -> Option<IpAddr> {
+        self.registered_host().await?.parse().ok()
+    }
+
+    async fn registered_host(&self) -> Option<String> {
         // The catalog never shows the instance to a token without the right to read nodes.
         if self.host.lock().is_none() && self.lookups.load(Relaxed) < LOOKUPS_MAX {
             self.learn_host().await;
         }
-        self.host.lock().as_ref()?.parse().ok()
+        self.host.lock().clone()
     }
 
     /// Takes the host from the catalog, if that shows it in time.

@@ -225,12 +225,16 @@ async fn the_address_from_a_load_balancer_reaches_the_application() {
         let port = addresses.inbound.as_ref().unwrap().tcp().unwrap();
         let told = "PROXY TCP4 192.0.2.7 192.0.2.8 5000 80\r\nhello";
         Raw::connect(port).await.write(told).await;
-        assert_eq!(
-            Raw::from(application.accept().await.unwrap().0)
+        let received = loop {
+            let text = Raw::from(application.accept().await.unwrap().0)
                 .rest()
-                .await,
-            told
-        );
+                .await;
+            // The check of the port connects too, and sends nothing.
+            if !text.is_empty() {
+                break text;
+            }
+        };
+        assert_eq!(received, told);
 
         let mut client = Raw::connect(port).await;
         client.write("GET / HTTP/1.1\r\n\r\n").await;

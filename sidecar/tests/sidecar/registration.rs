@@ -143,5 +143,5 @@ async fn settings_from_code_are_the_same_as_from_a_file() {
         check_tcp,
         ..
     } = config.service.unwrap();
-    assert_eq!((name.as_str(), port, check_tcp), ("web", 80, false));
+    assert_eq!((name.as_str(), port, check_tcp), ("web", 80, true));
 }

@@ -396,7 +396,7 @@ fn sidecar(
         ],
     });
     if options.tls {
-        config["service"] = json!({"name": "caller", "port": 1});
+        config["service"] = json!({"name": "caller", "port": 1, "check_tcp": false});
     }
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("sidecar.json");

@@ -14,7 +14,7 @@ fn the_published_port_is_registered() {
     let node = Node::dev();
     let _run = Run::start(
         node.http.address,
-        "--service web --port 80 --address host.example --published-port 31000",
+        "--service web --port 80 --address host.example --published-port 31000 --check-tcp=false",
     );
 
     let instance = &until_passing(&node.http, "web", 1)[0]["Service"];
@@ -43,6 +43,7 @@ fn the_application_gets_its_stop_signal_after_the_drain() {
                     "web",
                     "--port",
                     "80",
+                    "--check-tcp=false",
                     "--settle",
                     "200ms",
                 ])

@@ -24,6 +24,7 @@ fn a_log_that_is_full_closed_or_blocked_costs_only_lines() {
             .args(["-c", &format!("{spoil}; exec \"$@\""), "sh"])
             .arg(binaries::sidecar())
             .args(["--service", "web", "--port", "1", "--settle", "100ms"])
+            .arg("--check-tcp=false")
             .args(["--control", &format!("http://{}", node.http.address)]);
         let mut sidecar = Process::start(command.current_dir(&directory));
         until_passing(&node.http, "web", 1);

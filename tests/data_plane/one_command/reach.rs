@@ -42,7 +42,7 @@ fn an_application_on_loopback_fails_its_check_until_it_listens_for_callers() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn an_inbound_port_on_loopback_is_critical_even_without_a_check() {
     let node = Node::dev();
-    let flags = format!("--service web --port 1 --inbound 127.0.0.1:0 {NODE}");
+    let flags = format!("--service web --port 1 --check-tcp=false --inbound 127.0.0.1:0 {NODE}");
     let _run = Run::start(node.http.address, &flags);
     until_doctor_says(&node, "the inbound port listens only on 127.0.0.1");
 }

@@ -7,7 +7,7 @@ cat >/etc/callboard/web.toml <<END
 token_file = "$PWD/web.token"
 admin = "0.0.0.0:9103"
 upstreams = ["users=9104", "greeter=9105"]
-service = { name = "web", port = 8081, check_tcp = true }
+service = { name = "web", port = 8081 }
 [inbound]
 listen = "0.0.0.0:21001"
 END

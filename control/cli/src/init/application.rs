@@ -198,10 +198,6 @@ impl Application {
         if self.calls_nothing() {
             flags.push("--outbound=auto".to_owned());
         }
-        // Only a port that the sidecar chooses has this check by default.
-        if self.own_port.is_some() && self.check_http.is_none() {
-            flags.push("--check-tcp".to_owned());
-        }
 
         flags.extend(self.protocol.iter().map(|it| format!("--protocol={it}")));
         flags.extend(
@@ -213,7 +209,7 @@ impl Application {
         flags.extend(self.version.iter().map(|it| format!("--meta=version={it}")));
 
         // The sidecar refuses a flag that is given twice.
-        for replaceable in ["--admin=", "--id=", "--check-tcp"] {
+        for replaceable in ["--admin=", "--id="] {
             if self.further.iter().any(|it| it.starts_with(replaceable)) {
                 flags.retain(|it| !it.starts_with(replaceable));
             }
