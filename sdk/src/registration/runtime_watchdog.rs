@@ -1,4 +1,4 @@
-//! Detects that the application's runtime is stuck, while heartbeats continue.
+//! Detects that the application's runtime is stuck or has ended, while heartbeats continue.
 //!
 //! A small task is spawned on the runtime periodically. While one has not run for longer than the
 //! limit, the instance is critical and the heartbeat says why. Heartbeats have their own thread, so
@@ -69,7 +69,7 @@ impl RuntimeWatchdog {
     }
 }
 
-/// Checks a runtime until it is shut down, and reports to `state`.
+/// Checks a runtime, and reports to `state`. After the runtime's end, the instance stays critical.
 pub(super) async fn watch_runtime(
     runtime: Handle,
     state: Arc<SharedState>,
@@ -90,6 +90,11 @@ pub(super) async fn watch_runtime(
 
         // The task cannot panic, so an error means that the runtime was shut down.
         if joined.is_err() {
+            warn!(
+                instance = state.instance(),
+                "the runtime on which the instance was registered has ended; reporting critical"
+            );
+            state.set_runtime_ended();
             return;
         }
 
@@ -112,7 +117,7 @@ async fn report_stuck_until(
     );
     state.set_stuck(since);
 
-    let joined = task.await;
+    task.await?;
 
     info!(
         instance = state.instance(),
@@ -120,7 +125,7 @@ async fn report_stuck_until(
         "the application's runtime has recovered"
     );
     state.set_stuck(None);
-    joined
+    Ok(())
 }
 
 #[cfg(test)]

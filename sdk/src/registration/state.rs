@@ -97,6 +97,7 @@ struct Health {
     is_starting: bool,
     // Since when the application's runtime has been stuck.
     stuck: Option<Instant>,
+    has_runtime_ended: bool,
     figures: Option<Figures>,
 }
 
@@ -132,6 +133,7 @@ impl SharedState {
                 draining: false,
                 is_starting: true,
                 stuck: None,
+                has_runtime_ended: false,
                 figures: None,
             }),
             attributes: DesiredAttributes::of(&service.request),
@@ -202,6 +204,10 @@ impl SharedState {
 
     pub(super) fn set_stuck(&self, since: Option<Instant>) {
         self.update(|health| health.stuck = since);
+    }
+
+    pub(super) fn set_runtime_ended(&self) {
+        self.update(|health| health.has_runtime_ended = true);
     }
 
     pub(super) fn set_lag(&self, lag: Duration) {
@@ -276,6 +282,12 @@ impl Health {
                 output: DRAINING_OUTPUT.to_owned(),
                 condition: Condition::DRAINING,
             };
+        }
+
+        // The checks have ended with the runtime, so their last results say nothing.
+        if self.has_runtime_ended {
+            let output = "the application's runtime has ended".to_owned();
+            return Finding::critical(Cause::Other, output);
         }
 
         // A stuck application cannot update what it has reported, so that is replaced.

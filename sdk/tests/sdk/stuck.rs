@@ -81,6 +81,41 @@ async fn a_stuck_runtime_is_critical_but_stays_registered() {
     assert!(!registry.has("web-1"));
 }
 
+#[test]
+fn an_instance_whose_runtime_has_ended_is_critical() {
+    for is_stuck_first in [false, true] {
+        let registry = registry();
+        let client = callboard::Client::builder()
+            .server("one:1")
+            .dialer(registry.dialer())
+            .beat_thread(true)
+            .build()
+            .unwrap();
+        let service = Service::new("web")
+            .id("web-1")
+            .address("127.0.0.1")
+            .port(80)
+            .ttl(Duration::from_millis(300));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let me = runtime.block_on(client.register(service)).unwrap();
+        let says = |state: &State, text| state.instance("web-1").unwrap().output().contains(text);
+        if is_stuck_first {
+            block_until(&registry, |state| says(state, "has been stuck"));
+        }
+
+        drop(runtime);
+        block_until(&registry, |state| says(state, "runtime has ended"));
+        let status = registry.look(|state| state.instance("web-1").unwrap().status());
+        assert_eq!(status, CheckStatus::Critical);
+
+        drop(me);
+        block_until(&registry, |state| state.instance("web-1").is_none());
+    }
+}
+
 #[tokio::test]
 async fn heartbeats_continue_while_the_runtime_is_blocked() {
     let registry = registry();
