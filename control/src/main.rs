@@ -18,8 +18,8 @@ const COMMIT: &str = match option_env!("CALLBOARD_COMMIT") {
 };
 
 fn main() -> ExitCode {
-    if let Some(failed) = callboard_process::open_files::launch() {
-        return failed;
+    if let Some(code) = callboard_process::run_helper() {
+        return code;
     }
 
     callboard_common::commit::set(COMMIT);

@@ -8,7 +8,7 @@ use callboard_tests::binaries;
 use callboard_tests::node::Node;
 use callboard_tests::process::{self, Process};
 use callboard_tests::wait;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::run::{check, run};
@@ -21,11 +21,14 @@ const RELEASED: Duration = Duration::from_secs(90);
 /// Starts `lock` directly, without `timeout`, so that signals reach it.
 fn contender(node: &Node, arguments: &[&str]) -> Process {
     let mut command = Command::new(binaries::control());
-    command.arg("lock").args(arguments);
+    start(node, command.arg("lock").args(arguments))
+}
+
+fn start(node: &Node, command: &mut Command) -> Process {
     command
         .env("CONSUL_HTTP_ADDR", node.http.address.to_string())
         .env("SHELL", "/bin/sh");
-    Process::start(&mut command)
+    Process::start(command)
 }
 
 /// Starts `lock` with a program that does not end, and waits until it runs. Returns also the
@@ -38,14 +41,6 @@ fn holder(node: &Node, n: &str, prefix: &str, limit: Duration) -> (Process, u32)
     let line = process.line(limit);
     let pid = line.strip_prefix("in ").and_then(|pid| pid.parse().ok());
     (process, pid.unwrap_or_else(|| panic!("{line}")))
-}
-
-/// Kills a program whose `lock` process was killed.
-fn kill_group(pid: u32) {
-    if let Some(pid) = Pid::from_raw(pid.cast_signed()) {
-        // It may have ended already.
-        let _ = kill_process_group(pid, Signal::KILL);
-    }
 }
 
 fn rows(node: &Node, prefix: &str) -> Vec<Value> {
@@ -72,8 +67,16 @@ fn lock_runs_a_program_and_releases_the_lock() {
         (Vec::new(), Vec::new()),
         "no key is left behind"
     );
-    assert_eq!(run(&node, "lock jobs 'exit 3'").code, 0);
-    assert_eq!(run(&node, "lock -child-exit-code jobs 'exit 3'").code, 2);
+    for (line, code) in [
+        ("lock jobs 'exit 3'", 3),
+        ("lock -n=2 more 'exit 3'", 3),
+        ("lock jobs 'kill -9 $$'", 137),
+        ("lock -child-exit-code jobs 'exit 3'", 2),
+        ("consul lock jobs 'exit 3'", 0),
+        ("consul lock -child-exit-code jobs 'exit 3'", 2),
+    ] {
+        assert_eq!(run(&node, line).code, code, "{line}");
+    }
     assert!(
         node.http
             .get("/v1/session/list")
@@ -93,7 +96,7 @@ fn waiting_for_a_held_lock_ends_after_the_timeout() {
     let found = run(&node, "consul lock -try 1s jobs 'echo in'");
     assert_eq!((found.code, found.stdout.as_str()), (1, ""), "{found:?}");
     holder.terminate();
-    assert!(holder.wait(LIMIT).success());
+    assert_eq!(holder.wait(LIMIT).code(), Some(143));
     wait::until_true("the program's end", LIMIT, || !process::exists(pid));
     check(&node, "lock -timeout=10s jobs 'echo in'", "in");
 }
@@ -122,12 +125,22 @@ fn losing_the_lock_ends_the_program() {
 }
 
 #[test]
-fn a_lock_that_is_told_to_end_succeeds() {
+fn a_lock_that_is_told_to_end_has_the_status_of_its_program() {
+    const CUT_SHORT: &str = "echo in; sleep 300";
+    const ORDERLY: &str = "trap 'exit 0' TERM; echo in; while :; do sleep 0.1; done";
     let node = Node::dev();
-    for signal in [Signal::TERM, Signal::INT] {
-        let (mut process, _) = holder(&node, "1", "jobs", LIMIT);
+    for (words, program, signal, code) in [
+        (&["lock"][..], CUT_SHORT, Signal::TERM, 143),
+        (&["lock"], CUT_SHORT, Signal::INT, 143),
+        (&["lock"], ORDERLY, Signal::TERM, 0),
+        (&["lock"], ORDERLY, Signal::QUIT, 0),
+        (&["consul", "lock"], CUT_SHORT, Signal::TERM, 0),
+    ] {
+        let mut command = Command::new(binaries::control());
+        let mut process = start(&node, command.args(words).args(["jobs", program]));
+        assert_eq!(process.line(LIMIT), "in");
         process.signal(signal);
-        assert_eq!(process.wait(LIMIT).code(), Some(0), "{signal:?}");
+        assert_eq!(process.wait(LIMIT).code(), Some(code), "{signal:?}");
         assert!(
             rows(&node, "jobs/")
                 .iter()
@@ -157,6 +170,112 @@ fn the_lock_is_released_after_all_child_processes_have_ended() {
         std::fs::read_to_string(&file).expect("the file exists"),
         "first\nsecond\n"
     );
+}
+
+/// A job with a process in its own group, one under `timeout`, one without the environment, and a
+/// daemon. Each of the four prints its id.
+const SCATTERED: &str = "job='echo $$; exec sleep 300'; sh -c \"$job\" & timeout 300 sh -c \"$job\" & \
+                         env -i timeout 300 sh -c \"$job\" & setsid -f sh -c \"$job\"; wait";
+
+/// Starts a holder of [`SCATTERED`] behind `env` with a flag for SIGHUP. Returns also the ids.
+fn scattered(node: &Node, hangup: &str, n: &str) -> (Process, Vec<String>) {
+    let mut command = Command::new("env");
+    command.arg(hangup).arg(binaries::control());
+    command.args(["lock", "-ttl=10s", "-n", n]);
+    if n == "1" {
+        command.arg("-lock-delay=0s");
+    }
+    let process = start(node, command.args(["jobs", SCATTERED]));
+    let pids = (0..4).map(|_| process.line(LIMIT)).collect();
+    (process, pids)
+}
+
+/// A zombie does no work, and the first process of a container may never reap it.
+fn is_at_work(pid: &str) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
+    stat.is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+/// Runs the next holder, and returns the processes that are at work when it has the lock.
+fn at_work_for_the_next(node: &Node, n: &str, pids: &[String]) -> Vec<String> {
+    let mut next = contender(node, &["-n", n, "jobs", "echo in"]);
+    assert_eq!(next.line(RELEASED), "in");
+    let at_work = pids.iter().filter(|pid| is_at_work(pid)).cloned().collect();
+    assert!(next.wait(LIMIT).success());
+    at_work
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+fn no_process_of_a_job_runs_beside_the_next_holder_however_lock_ends() {
+    for n in ["1", "2"] {
+        let node = Node::dev();
+        let _other_slot = (n == "2").then(|| holder(&node, n, "jobs", LIMIT));
+        for signal in [Signal::HUP, Signal::QUIT, Signal::TERM, Signal::KILL] {
+            let (mut first, pids) = scattered(&node, "--default-signal=HUP", n);
+            first.signal(signal);
+            let at_work = at_work_for_the_next(&node, n, &pids);
+            assert!(at_work.is_empty(), "{signal:?}, -n {n}: {at_work:?}");
+
+            let code = (signal != Signal::KILL).then_some(143);
+            assert_eq!(first.wait(LIMIT).code(), code, "{signal:?}, -n {n}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+fn under_nohup_a_job_outlasts_its_terminal() {
+    let node = Node::dev();
+    let (mut first, pids) = scattered(&node, "--ignore-signal=HUP", "1");
+    first.signal(Signal::HUP);
+    assert_eq!(run(&node, "lock -timeout=1s jobs 'echo in'").code, 7);
+    assert!(first.is_alive() && pids.iter().all(|pid| is_at_work(pid)));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+fn the_job_of_a_suspended_lock_ends_before_the_next_one_starts() {
+    let node = Node::dev();
+    let (mut first, pids) = scattered(&node, "--default-signal=HUP", "1");
+    first.signal(Signal::STOP);
+    assert_eq!(at_work_for_the_next(&node, "1", &pids), [""; 0]);
+
+    first.signal(Signal::CONT);
+    assert_eq!(first.wait(LIMIT).code(), Some(5), "{}", first.stderr());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: setsid")]
+fn the_lock_is_held_for_background_processes_but_not_for_daemons() {
+    let node = Node::dev();
+    let directory = tempfile::tempdir().unwrap();
+    let gate = directory.path().join("gate");
+    std::fs::write(&gate, "").unwrap();
+    let waits = format!(
+        "sh -c 'while [ -e {} ]; do sleep 0.05; done'",
+        gate.display()
+    );
+
+    for line in [
+        format!("consul lock jobs|{waits} > /dev/null 2>&1 &"),
+        format!("lock jobs|setsid {waits} > /dev/null 2>&1 &"),
+    ] {
+        let (words, program) = line.split_once('|').unwrap();
+        let mut command = Command::new(binaries::control());
+        let mut process = start(&node, command.args(words.split(' ')).arg(program));
+        assert!(process.wait(LIMIT).success(), "{line}");
+    }
+
+    let mut first = contender(&node, &["jobs", &format!("timeout 300 {waits} & exit 3")]);
+    wait::until_true("the note", LIMIT, || {
+        first
+            .stderr()
+            .contains("holding the lock for its background")
+    });
+    assert_eq!(run(&node, "lock -timeout=1s jobs 'echo in'").code, 7);
+    std::fs::remove_file(&gate).unwrap();
+    assert_eq!(first.wait(LIMIT).code(), Some(3));
 }
 
 #[test]
@@ -221,12 +340,11 @@ fn monitor_retry_limits_the_failed_reads_of_a_held_lock() {
 #[ignore = "slow: cargo verify"]
 fn a_killed_holder_loses_the_lock() {
     let node = Node::dev();
-    let (mut first, first_pid) = holder(&node, "1", "jobs", LIMIT);
+    let (mut first, _) = holder(&node, "1", "jobs", LIMIT);
     let mut second = contender(&node, &["jobs", "echo in"]);
     node.until_waiters(2);
     assert!(second.is_alive());
     first.kill();
-    kill_group(first_pid);
     assert_eq!(second.line(RELEASED), "in");
     assert!(second.wait(LIMIT).success());
 }
@@ -235,8 +353,8 @@ fn a_killed_holder_loses_the_lock() {
 #[ignore = "slow: cargo verify"]
 fn a_semaphore_limits_its_holders_and_frees_the_slot_of_a_killed_one() {
     let node = Node::dev();
-    let (mut first, first_pid) = holder(&node, "2", "pool", LIMIT);
-    let (mut second, second_pid) = holder(&node, "2", "pool", LIMIT);
+    let (mut first, _) = holder(&node, "2", "pool", LIMIT);
+    let (mut second, _) = holder(&node, "2", "pool", LIMIT);
     let found = run(&node, "lock -n=2 -timeout=1s pool 'echo in'");
     assert_eq!(
         (found.code, found.stdout.as_str()),
@@ -249,11 +367,6 @@ fn a_semaphore_limits_its_holders_and_frees_the_slot_of_a_killed_one() {
         "all contenders must use the same limit: {found:?}"
     );
     first.kill();
-    kill_group(first_pid);
-    let (mut third, third_pid) = holder(&node, "2", "pool", RELEASED);
+    let (_third, _) = holder(&node, "2", "pool", RELEASED);
     assert!(second.is_alive());
-    for (process, pid) in [(&mut second, second_pid), (&mut third, third_pid)] {
-        process.kill();
-        kill_group(pid);
-    }
 }

@@ -179,7 +179,7 @@ pub(crate) fn run(
             Command::Keyring(keyring) => keyring::run(*keyring).await,
             Command::Kv(kv) => kv::run(kv).await,
             Command::Leave(leave) => cluster::leave(leave).await,
-            Command::Lock(lock) => lock::run(*lock).await,
+            Command::Lock(lock) => lock::run(*lock, exit_codes).await,
             Command::Login(login) => login::login(login).await,
             Command::Logout(logout) => login::logout(logout).await,
             Command::Maint(maint) => maint::run(maint).await,

@@ -2,20 +2,22 @@
 //!
 //! The keys are compatible with Consul's clients: `PREFIX/.lock` for a lock; for a semaphore, also
 //! one key per contender. When the lock is lost, the command and its child processes are stopped,
-//! after five seconds with SIGKILL.
+//! after five seconds with SIGKILL. A watchdog kills them if this process dies or is suspended.
 
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use callboard::Client;
 use callboard::lock::{Locked, Lost, Permit, SessionSettings};
-use callboard_common::child_process::{self, ChildProcess};
+use callboard_common::child_process::{self, ChildProcess, ProgramError};
 use callboard_proto::session::LOCK_DELAY_MAX;
 use clap::Args;
-use tokio::signal::unix::SignalKind;
+use futures_util::future::select_all;
+use tokio::process::Command;
+use tokio::signal::unix::{Signal, SignalKind};
 
 use crate::client::ClientFlags;
-use crate::error::{CommandResult, Failure, Kind};
+use crate::error::{CommandResult, ExitCodes, Failure, Kind};
 use crate::flags::{ShellFlag, listen, time};
 use crate::output::print_note;
 
@@ -23,6 +25,8 @@ use crate::output::print_note;
 const CHILD_FAILED: u8 = 2;
 /// Consul's default, and the shortest TTL that leaves time for a renewal.
 const TTL_DEFAULT: &str = "15s";
+/// How often the watchdog hears that the lock is still held.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Run a command while holding a lock
 #[derive(Debug, Args)]
@@ -43,7 +47,7 @@ pub(crate) struct Lock {
     /// [default: 15s]
     #[arg(long, value_name = "TIME")]
     lock_delay: Option<String>,
-    /// Exit with 2 if the command fails
+    /// Exit with 2 if the command fails, in place of its own exit code
     #[arg(long)]
     child_exit_code: bool,
     /// Failed reads in a row, at most a second apart, before the lock counts as lost; the
@@ -122,7 +126,7 @@ impl Lock {
 }
 
 /// Acquires the lock, runs the command, and releases the lock.
-pub(crate) async fn run(lock: Lock) -> CommandResult {
+pub(crate) async fn run(lock: Lock, exit_codes: ExitCodes) -> CommandResult {
     let timeout = time("-timeout", &lock.timeout)?;
     let ttl = time("-ttl", &lock.ttl)?;
     let by_shell = lock.shell.by_shell()?;
@@ -136,8 +140,7 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     lock.print_step(&format!("Setting up lock at path: {}", lock.prefix));
     // The signal handlers are installed before the lock is taken, so that a signal never ends the
     // process while it holds the lock.
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut signals = StopSignals::listen()?;
     let taking = take(&client, &lock, settings);
     let result = tokio::select! {
         held = taking => held,
@@ -145,8 +148,7 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
             let text = format!("Lock acquisition failed: timed out after {timeout:?}");
             Err(Failure::new(Kind::TimedOut, text))
         }
-        _ = terminate.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
-        _ = interrupt.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
+        () = signals.received() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
     };
     let held = match result {
         Ok(held) => held,
@@ -158,22 +160,13 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
 
     // No `?` may leave `run` from here on: the lock is released whatever happens to the command.
     lock.print_step("Lock acquired; starting the command");
-    let ended = async {
-        let mut program = ChildProcess::start(command, lock.pass_stdin)?;
-        let failure = tokio::select! {
-            status = program.wait() => return exit_result(status?, lock.child_exit_code),
-            lost = held.lost() => {
-                print_note(format!("Lock lost ({lost:?}); stopping the command"));
-                Some(Failure::new(Kind::Conflict, "Lock lost while the command was running"))
-            }
-            _ = terminate.recv() => None,
-            _ = interrupt.recv() => None,
-        };
-        program.end().await?;
-        // Stopping on a signal counts as success, as in Consul.
-        failure.map_or(Ok(0), Err)
+    let job = Job {
+        lock: &lock,
+        held: &held,
+        ttl,
+        exit_codes,
     };
-    let ended = ended.await;
+    let ended = job.run(command, &mut signals).await;
 
     lock.print_step("Releasing the lock");
     let released = held.release().await;
@@ -186,6 +179,102 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
             &error,
         )),
         _ => ended,
+    }
+}
+
+/// The command's run under a lock that is held.
+struct Job<'a> {
+    lock: &'a Lock,
+    held: &'a Holding,
+    ttl: Duration,
+    exit_codes: ExitCodes,
+}
+
+impl Job<'_> {
+    /// Returns when the command's processes have ended, by themselves or because they were stopped.
+    async fn run(&self, command: Command, signals: &mut StopSignals) -> CommandResult {
+        // The registry keeps a session for twice its TTL, so one that is trusted now lasts for at
+        // least another TTL. A shorter silence than this does not cost the lock.
+        let silence_max = self.ttl * 2 / 3;
+        let mut program = ChildProcess::start(command, self.lock.pass_stdin)?;
+        let mut keep_alive = tokio::time::interval(KEEP_ALIVE_INTERVAL);
+        let mut is_background_reported = false;
+
+        let failure = loop {
+            // After a suspension, the command's end must not hide that the lock was lost.
+            tokio::select! {
+                biased;
+                lost = self.held.lost() => {
+                    print_note(format!("Lock lost ({lost:?}); stopping the command"));
+                    break Some("Lock lost while the command was running");
+                }
+                () = signals.received() => break None,
+                _ = keep_alive.tick() => {}
+                status = self.wait(&mut program) => return Ok(self.exit_code(status?)),
+            }
+
+            if program.keep_alive_for(silence_max).is_err() {
+                break Some(
+                    "Lock given up: this process was suspended, or its watchdog was killed",
+                );
+            }
+            if program.has_exited() && !std::mem::replace(&mut is_background_reported, true) {
+                print_note("The command has ended; holding the lock for its background processes");
+            }
+        };
+
+        let status = program.end().await?;
+        match failure {
+            Some(text) => Err(Failure::new(Kind::Conflict, text)),
+            // In Consul, stopping on a signal counts as success.
+            None if self.exit_codes == ExitCodes::Consul => Ok(0),
+            None => Ok(self.exit_code(status)),
+        }
+    }
+
+    async fn wait(&self, program: &mut ChildProcess) -> Result<ExitStatus, ProgramError> {
+        match self.exit_codes {
+            ExitCodes::Own => program.wait_with_background().await,
+            // Scripts for Consul may start a server under the lock, and expect `lock` to return.
+            ExitCodes::Consul => program.wait().await,
+        }
+    }
+
+    fn exit_code(&self, status: ExitStatus) -> u8 {
+        if status.success() {
+            return 0;
+        }
+
+        print_note(format!("Error running handler: {status}"));
+        match self.exit_codes {
+            _ if self.lock.child_exit_code => CHILD_FAILED,
+            ExitCodes::Own => callboard_process::group::exit_code(status),
+            ExitCodes::Consul => 0,
+        }
+    }
+}
+
+/// The signals that stop the command and release the lock. After any other that ends this process,
+/// the watchdog kills the command.
+struct StopSignals(Vec<Signal>);
+
+impl StopSignals {
+    fn listen() -> Result<StopSignals, Failure> {
+        let mut kinds = vec![
+            SignalKind::terminate(),
+            SignalKind::interrupt(),
+            SignalKind::quit(),
+        ];
+        // A handler would undo `nohup`.
+        if callboard_process::signals::is_ended_by_hangup() {
+            kinds.push(SignalKind::hangup());
+        }
+        let signals: Result<_, _> = kinds.into_iter().map(listen).collect();
+        signals.map(StopSignals)
+    }
+
+    async fn received(&mut self) {
+        select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
 }
 
@@ -217,16 +306,4 @@ async fn pause(time: Duration) {
     } else {
         tokio::time::sleep(time).await;
     }
-}
-
-/// The exit code after the command has ended. Its failure shows only with `-child-exit-code`.
-fn exit_result(status: ExitStatus, reports_failure: bool) -> CommandResult {
-    if !status.success() {
-        print_note(format!("Error running handler: {status}"));
-    }
-    Ok(if reports_failure && !status.success() {
-        CHILD_FAILED
-    } else {
-        0
-    })
 }

@@ -22,6 +22,8 @@ const GRACE: Duration = Duration::from_secs(5);
 /// How long a killed group may take to disappear. Only processes that are blocked in the kernel
 /// need any time.
 const KILLED_MAX: Duration = Duration::from_secs(1);
+/// The pause between two looks at processes in the background, which may run for hours.
+const BACKGROUND_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Environment variables with tokens of this process. Programs that other users registered or sent
 /// do not get them.
@@ -88,7 +90,8 @@ pub struct ChildProcess {
 }
 
 impl ChildProcess {
-    /// Starts a command that shares this process's output, and its input if `input` is set.
+    /// Starts a command that shares this process's output, and its input if `input` is set. A
+    /// watchdog kills it if this process dies.
     ///
     /// # Errors
     /// If the system cannot start it.
@@ -98,8 +101,17 @@ impl ChildProcess {
         } else {
             Stdio::null()
         });
-        let (child, group) = ProcessGroup::spawn(&mut command).map_err(ProgramError::Start)?;
+        let started = ProcessGroup::spawn_watched(&mut command);
+        let (child, group) = started.map_err(ProgramError::Start)?;
         Ok(ChildProcess { child, group })
+    }
+
+    /// Makes the watchdog of [`Self::start`] kill the program unless this is called again in time.
+    ///
+    /// # Errors
+    /// If the watchdog has ended, as it does after it has killed the program.
+    pub fn keep_alive_for(&self, time: Duration) -> io::Result<()> {
+        self.group.keep_alive_for(time)
     }
 
     /// Starts a command without input. Standard output and error share one pipe, which keeps their
@@ -148,6 +160,25 @@ impl ChildProcess {
         Ok(status)
     }
 
+    /// Returns whether the program itself has exited.
+    pub fn has_exited(&self) -> bool {
+        self.child.id().is_none()
+    }
+
+    /// Waits for the program, and for the processes that it left in the background. Only those that
+    /// have made themselves daemons keep running. Cancel safe.
+    ///
+    /// # Errors
+    /// If the system does not report the exit status.
+    pub async fn wait_with_background(&mut self) -> Result<ExitStatus, ProgramError> {
+        let status = self.child.wait().await.map_err(ProgramError::Wait)?;
+        while self.group.is_at_work() {
+            tokio::time::sleep(BACKGROUND_POLL_INTERVAL).await;
+        }
+        self.group.release();
+        Ok(status)
+    }
+
     /// Stops the program and everything that it started: SIGTERM, then SIGKILL after `GRACE`.
     /// Returns when all processes are gone, at the latest `KILLED_MAX` after the kill. Does
     /// nothing if the program has exited by itself.
@@ -159,6 +190,9 @@ impl ChildProcess {
     }
 
     async fn end_within(&mut self, grace: Duration) -> Result<ExitStatus, ProgramError> {
+        // Without its watchdog, the program is still stopped by the steps below.
+        let _ = self.group.keep_alive_for(grace + KILLED_MAX);
+
         self.group.signal(Signal::TERM);
         if let Ok(status) = timeout(grace, self.until_all_have_ended()).await {
             return status;

@@ -3,9 +3,12 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid,
@@ -14,15 +17,36 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 
+use crate::family::{Family, Members};
+use crate::watchdog::{Order, Watchdog};
+
 /// The pause between two looks at a group. The system does not report the exit of processes that
 /// are not children.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A shell reports a process that a signal has ended with this number plus that of the signal.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// Returns the code of a process, or 128 and the signal that ended it, as a shell does.
+#[must_use]
+pub fn exit_code(status: ExitStatus) -> u8 {
+    let by_signal = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
+    let code = status.code().or(by_signal).unwrap_or(1);
+    u8::try_from(code).unwrap_or(1)
+}
 
 /// A program with all processes that it has started. Dropping it kills them, unless it is released.
 #[derive(Debug)]
 pub struct ProcessGroup {
     id: Pid,
     is_released: AtomicBool,
+    watched: Option<Watched>,
+}
+
+/// What keeps the processes of a program from outliving this process.
+#[derive(Debug)]
+struct Watched {
+    family: Mutex<Family>,
+    watchdog: Watchdog,
 }
 
 impl ProcessGroup {
@@ -36,8 +60,41 @@ impl ProcessGroup {
         let group = ProcessGroup {
             id: id.ok_or_else(|| io::Error::other("the process has no id"))?,
             is_released: AtomicBool::new(false),
+            watched: None,
         };
         Ok((leader, group))
+    }
+
+    /// As [`Self::spawn`], for a program that must not outlive this process: a watchdog kills it if
+    /// this process dies. On Linux, processes that leave the group count as its members too. The
+    /// binary's `main` must begin with [`crate::run_helper`].
+    ///
+    /// # Errors
+    /// If the system cannot start the program or its watchdog.
+    pub fn spawn_watched(command: &mut Command) -> io::Result<(Child, ProcessGroup)> {
+        let mut family = Family::new();
+        let watchdog = Watchdog::start(&family)?;
+        let (leader, mut group) = ProcessGroup::spawn(command.env(family.mark(), "1"))?;
+
+        family.set_group(Some(group.id));
+        watchdog.send(Order::Group(Some(group.id)))?;
+        group.watched = Some(Watched {
+            family: Mutex::new(family),
+            watchdog,
+        });
+        Ok((leader, group))
+    }
+
+    /// Makes the watchdog kill all processes unless this is called again within `time`. That covers
+    /// an owner which is suspended. Does nothing without a watchdog.
+    ///
+    /// # Errors
+    /// If the watchdog has ended, as it does after it has killed them.
+    pub fn keep_alive_for(&self, time: Duration) -> io::Result<()> {
+        match &self.watched {
+            Some(watched) => watched.watchdog.send(Order::NextWithin(time)),
+            None => Ok(()),
+        }
     }
 
     /// As [`Self::spawn`]. Standard output and error share one pipe, which keeps their order.
@@ -64,11 +121,25 @@ impl ProcessGroup {
         self.id
     }
 
-    /// Sends a signal to every process, unless the group is released.
+    /// Sends a signal to every process, unless the group is released. Those that have left the group
+    /// get only SIGKILL, because their parents may want to stop them in their own way.
     pub fn signal(&self, signal: Signal) {
         if self.is_released.load(Relaxed) {
             return;
         }
+
+        if let Some(watched) = &self.watched {
+            let mut family = watched.family.lock();
+            if signal == Signal::KILL {
+                return family.kill();
+            }
+            // Some members can only be found while their parents live.
+            family.search();
+            if family.group().is_none() {
+                return family.signal(signal);
+            }
+        }
+
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
@@ -83,22 +154,73 @@ impl ProcessGroup {
         self.is_released.store(true, Relaxed);
     }
 
-    /// Waits until every process has ended, or the group is released. Call it only after the status
-    /// of the first process was collected.
+    /// Waits until every process has ended, or the group is released. Those that have left the group
+    /// get SIGTERM when it is empty. Call it only after the status of the first process was
+    /// collected.
+    pub async fn until_empty(&self) {
+        let was_empty = self.is_known_empty();
+        self.until(|| self.is_empty()).await;
+
+        if let Some(Watched { family, .. }) = &self.watched {
+            if !was_empty {
+                self.signal(Signal::TERM);
+            }
+            self.until(|| !family.lock().has(Members::All)).await;
+        }
+        self.release();
+    }
+
+    /// Returns whether a process runs that has not made itself a daemon. Call it only after the
+    /// status of the first process was collected.
+    #[must_use]
+    pub fn is_at_work(&self) -> bool {
+        let is_empty = self.is_empty();
+        match &self.watched {
+            Some(Watched { family, .. }) if Family::is_visible() => {
+                family.lock().has(Members::ExceptDaemons)
+            }
+            _ => !is_empty,
+        }
+    }
+
+    async fn until(&self, is_done: impl Fn() -> bool) {
+        while !self.is_released.load(Relaxed) && !is_done() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Looks whether the process group itself is empty.
     ///
     /// The kernel does not reuse the id of a group that has a member. So each look sees the same
     /// group, unless all ids are used up in between.
-    pub async fn until_empty(&self) {
-        while !self.is_released.load(Relaxed) {
-            // Orphans that this process has inherited count until they are reaped.
-            while matches!(waitpgid(self.id, WaitOptions::NOHANG), Ok(Some(_))) {}
-
-            if test_kill_process_group(self.id) == Err(Errno::SRCH) {
-                self.release();
-            } else {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+    fn is_empty(&self) -> bool {
+        if self.is_known_empty() {
+            return true;
         }
+
+        // Orphans that this process has inherited count until they are reaped.
+        while matches!(waitpgid(self.id, WaitOptions::NOHANG), Ok(Some(_))) {}
+        if test_kill_process_group(self.id) != Err(Errno::SRCH) && !self.has_only_zombies() {
+            return false;
+        }
+
+        if let Some(watched) = &self.watched {
+            watched.family.lock().set_group(None);
+            // A watchdog that has ended kills no group.
+            let _ = watched.watchdog.send(Order::Group(None));
+        }
+        true
+    }
+
+    /// The first process of a container may never reap the orphans that it inherits.
+    fn has_only_zombies(&self) -> bool {
+        let watched = self.watched.as_ref().filter(|_| Family::is_visible());
+        watched.is_some_and(|watched| !watched.family.lock().has(Members::InGroup))
+    }
+
+    fn is_known_empty(&self) -> bool {
+        let watched = self.watched.as_ref();
+        watched.is_some_and(|watched| watched.family.lock().group().is_none())
     }
 }
 

@@ -39,7 +39,7 @@ const NOT_EXECUTED: u8 = 126;
 static ORIGINAL: OnceLock<u64> = OnceLock::new();
 
 /// Raises the soft limit as far as possible, and returns the limit in effect; none if there is no
-/// limit. The binary's `main` must begin with [`launch`].
+/// limit. The binary's `main` must begin with [`crate::run_helper`].
 pub fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let original = current?;
@@ -82,8 +82,7 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Becomes the program if this process was started by [`command`], and returns an exit code if that
 /// fails. Returns none in every other process.
-#[must_use]
-pub fn launch() -> Option<ExitCode> {
+pub(crate) fn launch() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
     if arguments.next()? != LAUNCHER {
         return None;

@@ -202,7 +202,13 @@ async fn the_children_of_an_application_end_with_the_sidecar_even_if_it_is_kille
                 .unwrap()
                 .success()
         );
-        let script = format!("sleep 120 > {}; true", pipe.display());
+        // `timeout` leaves the process group.
+        let wrapper = if cfg!(target_os = "linux") {
+            "timeout 120"
+        } else {
+            ""
+        };
+        let script = format!("{wrapper} sleep 120 > {}; true", pipe.display());
         let program = start(
             &control,
             &["run", "--outbound", "0", "--", "sh", "-c", &script],

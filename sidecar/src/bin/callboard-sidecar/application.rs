@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
 
 use anyhow::Context;
-use callboard_process::group::ProcessGroup;
+use callboard_process::group::{ProcessGroup, exit_code};
 use callboard_process::open_files;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
@@ -18,16 +18,10 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 
 use crate::signals::SignalFlags;
-use crate::watchdog::Watchdog;
-
-/// A shell reports a process that a signal has ended with this number plus that of the signal.
-const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// A running application. It is killed when this is dropped.
 pub(crate) struct Application {
-    // Fields are dropped in order, so the group is killed while its watchdog still runs.
     group: ProcessGroup,
-    _watchdog: Watchdog,
     stop_signal: Option<Signal>,
     status: watch::Receiver<Option<ExitStatus>>,
 }
@@ -52,15 +46,13 @@ impl Application {
         } else {
             Stdio::inherit()
         };
-        let started = ProcessGroup::spawn(prepare(command, variables)?.stdin(stdin));
+        let started = ProcessGroup::spawn_watched(prepare(command, variables)?.stdin(stdin));
         let (child, group) = started.with_context(|| format!("starting {}", command[0]))?;
         let pid = group.id();
 
-        let watchdog = Watchdog::start(pid).context("starting the watchdog of the application")?;
         let status = watch_exit(child);
         let application = Application {
             group,
-            _watchdog: watchdog,
             stop_signal: signals.stop(),
             status,
         };
@@ -122,15 +114,8 @@ impl Application {
     pub(crate) fn exit_code(&self) -> ExitCode {
         // If it is still running, it is killed when this is dropped.
         let killed = ExitStatus::from_raw(Signal::KILL.as_raw());
-        exit_code(self.status().unwrap_or(killed))
+        exit_code(self.status().unwrap_or(killed)).into()
     }
-}
-
-/// The code of a process, or 128 and the signal that ended it, as in a shell.
-pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
-    let by_signal = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
-    let code = status.code().or(by_signal).unwrap_or(1);
-    ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
 /// Builds a command with further variables. Its process is killed when it is dropped.

@@ -8,13 +8,14 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use callboard_process::group::exit_code;
 use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::application::{exit_code, spawn};
+use crate::application::spawn;
 use crate::{panics, placeholders};
 
 /// Runs the command, and returns its exit code.
@@ -57,7 +58,7 @@ pub(crate) async fn run(flags: Flags, command: &[String]) -> anyhow::Result<Exit
         }
     };
     served?;
-    Ok(exit_code(status.context("waiting for the command")?))
+    Ok(exit_code(status.context("waiting for the command")?).into())
 }
 
 /// The port of the only upstream, for `{port}` in the command.

@@ -20,7 +20,6 @@ mod serve;
 mod signals;
 mod systemd;
 mod tail;
-mod watchdog;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -176,8 +175,7 @@ Examples:
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // The sidecar starts this binary again, as the launcher of a program or as the watchdog.
-    if let Some(code) = callboard_process::open_files::launch().or_else(watchdog::run) {
+    if let Some(code) = callboard_process::run_helper() {
         return code;
     }
 
