@@ -1,7 +1,12 @@
 //! What operators get wrong: each mistake has its exit code, says what is wrong and what to do, and
 //! changes nothing.
 
-use crate::run::TIMEOUT;
+use std::process::Command;
+
+use callboard_tests::binaries;
+use callboard_tests::process::Process;
+
+use crate::run::{LONG, TIMEOUT};
 use crate::shop::Shop;
 
 /// The arguments, the exit code, and parts of the error and of the hint.
@@ -127,4 +132,28 @@ fn a_locked_key_is_not_moved() {
         "callboard kv move -recurse app/ shop/ || echo $?; callboard kv get -keys",
         &["5", "app/", "test/"],
     );
+}
+
+#[test]
+fn a_file_without_an_end_is_refused() {
+    let control = binaries::control();
+    let sidecar = binaries::sidecar();
+    for (program, line) in [
+        (&control, "kv get -token-file /dev/zero key"),
+        (&control, "validate -config-format hcl /dev/zero"),
+        (&sidecar, "check --config /dev/zero"),
+        (&sidecar, "check --upstream web --token-file /dev/zero"),
+        (
+            &sidecar,
+            "check --pod --port 80 --bearer-token-file /dev/zero",
+        ),
+    ] {
+        let mut process = Process::start(Command::new(program).args(line.split(' ')));
+        assert!(!process.wait(LONG).success(), "{line}");
+        let error = process.stderr();
+        assert!(
+            error.contains("/dev/zero") && error.contains("it is larger than"),
+            "{line}: {error}"
+        );
+    }
 }

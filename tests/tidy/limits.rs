@@ -28,22 +28,25 @@ impl Visit<'_> for Constants {
     }
 }
 
-/// The files of the sidecar with the limits of its edge.
-const EDGE: [&str; 4] = [
+/// The files of the SDK and the sidecar with the limits of files and of the edge.
+const DATA_PLANE: [&str; 7] = [
+    "sdk/src/net/bounded_file.rs",
+    "sdk/src/net/tls.rs",
+    "sidecar/src/config/file.rs",
     "sidecar/src/clients/usage.rs",
     "sidecar/src/config/edge.rs",
     "sidecar/src/edge/",
     "sidecar/src/listeners/http_settings.rs",
 ];
 
-/// The constants of the control node and of the edge, by `path#NAME`.
+/// The constants of the control node and of those files, by `path#NAME`.
 fn constants() -> BTreeMap<String, ItemConst> {
     let mut all = BTreeMap::new();
     for (path, text) in sources("rs") {
         let is_product = (path.starts_with("proto/") || path.starts_with("control/"))
             && !path.contains("simulator");
-        let is_of_edge = EDGE.iter().any(|start| path.starts_with(start));
-        if (is_product || is_of_edge) && path.contains("/src/") && text.contains("const ") {
+        let is_listed = DATA_PLANE.iter().any(|start| path.starts_with(start));
+        if (is_product || is_listed) && path.contains("/src/") && text.contains("const ") {
             let mut found = Constants(Vec::new());
             found.visit_file(&syn::parse_file(&text).expect("the source is valid"));
             all.extend(

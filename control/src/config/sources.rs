@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use callboard::internal::config::read_bounded;
 use callboard_proto::api::loose;
 use callboard_proto::encoding::{decode, without_mark};
 use callboard_proto::{hcl, json};
@@ -173,12 +174,9 @@ impl Sources {
             source,
         };
         let origin = Origin::File(path.to_owned());
-        let length = std::fs::metadata(path).map_err(failed)?.len();
-        if length > FILE_MAX {
-            let reason = format!("the file has {length} bytes; at most {FILE_MAX} are accepted");
-            return Err(ConfigError::Parse { origin, reason });
-        }
-        let text = std::fs::read(path).and_then(decode).map_err(failed)?;
+        let text = read_bounded(path, FILE_MAX)
+            .and_then(decode)
+            .map_err(failed)?;
         self.text(origin, &text, format)
     }
 

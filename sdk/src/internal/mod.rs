@@ -63,7 +63,7 @@ pub mod config {
     pub use crate::config::{
         SERVICE_ACCOUNT_TOKEN, token_from_env, token_source_from_env, variable_in_use,
     };
-    pub use crate::net::TokenFile;
+    pub use crate::net::{TokenFile, read_bounded, read_token};
 }
 
 /// The formats of load reports, and the probes over UDP.

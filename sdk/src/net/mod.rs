@@ -5,6 +5,7 @@
 //! Nothing here chooses an endpoint or decides about retries.
 
 mod address;
+mod bounded_file;
 mod chunk;
 mod connect;
 #[cfg(feature = "tls")]
@@ -37,6 +38,7 @@ mod upload;
 mod verifier;
 
 pub use address::Address;
+pub use bounded_file::{read_bounded, read_token};
 pub use chunk::Chunk;
 pub use connect::ConnectError;
 pub(crate) use connect::cause_of_connect_error;

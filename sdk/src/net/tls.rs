@@ -18,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::address::without_brackets;
+use super::bounded_file::read_bounded;
 use super::crypto::crypto_provider;
 use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
@@ -195,14 +196,17 @@ fn unreadable(path: &Path, error: &io::Error) -> Error {
     invalid(format!("reading {}: {error}", path.display()))
 }
 
+/// The maximum size of a file with a key or with certificates, such as all public CAs, in bytes.
+const FILE_MAX: u64 = 4 * 1024 * 1024;
+
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+    let bytes = read_bounded(path, FILE_MAX).map_err(|error| unreadable(path, &error))?;
     PrivateKeyDer::from_pem_slice(&bytes)
         .map_err(|_not_a_key| invalid(format!("{} holds no private key in PEM", path.display())))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+    let bytes = read_bounded(path, FILE_MAX).map_err(|error| unreadable(path, &error))?;
     parse_certificates(&bytes, &path.display().to_string())
 }
 

@@ -6,10 +6,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use callboard_proto::encoding;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use tracing::{info, warn};
+
+use super::bounded_file::read_token;
 
 /// The latest token of a file.
 #[derive(Debug)]
@@ -85,13 +86,12 @@ impl TokenFile {
 
 /// Reads the token of a file; none if the file is empty.
 fn read(path: &Path) -> io::Result<Option<HeaderValue>> {
-    let text = encoding::decode(std::fs::read(path)?)?;
-    let secret = text.trim();
+    let secret = read_token(path)?;
     if secret.is_empty() {
         return Ok(None);
     }
 
-    let mut token = HeaderValue::from_str(secret).map_err(|_invalid_character| {
+    let mut token = HeaderValue::from_str(&secret).map_err(|_invalid_character| {
         io::Error::new(
             io::ErrorKind::InvalidData,
             "expected one line with the secret of a token",

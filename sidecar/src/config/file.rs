@@ -5,10 +5,14 @@
 
 use std::path::Path;
 
+use callboard::internal::config::read_bounded;
 use callboard_proto::{encoding, spelling};
 
 use super::layer::Layer;
 use crate::error::Error;
+
+/// The maximum size of a settings file, in bytes.
+const FILE_MAX: u64 = 4 * 1024 * 1024;
 
 /// The format of a settings file.
 #[derive(Clone, Copy)]
@@ -19,7 +23,7 @@ pub(super) enum Format {
 
 /// Reads the file; `.json` is JSON, everything else TOML.
 pub(super) fn read(path: &Path) -> Result<Layer, Error> {
-    let text = std::fs::read(path).and_then(encoding::decode);
+    let text = read_bounded(path, FILE_MAX).and_then(encoding::decode);
     let text = text.map_err(|source| Error::ReadFile {
         path: path.to_owned(),
         source,

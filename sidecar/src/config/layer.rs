@@ -5,8 +5,8 @@
 
 use std::path::PathBuf;
 
+use callboard::internal::config::read_token;
 use callboard::internal::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
-use callboard_proto::encoding;
 
 use super::address::ListenAddress;
 use super::calls::{CallsLayer, EjectionLayer};
@@ -393,10 +393,10 @@ impl Layer {
 /// Checks that a token file can be read. Returns either its token, or its path if it can be
 /// followed for a new token.
 fn read_token_file(path: PathBuf) -> Result<(Option<String>, Option<PathBuf>), Error> {
-    match std::fs::read(&path).and_then(encoding::decode) {
+    match read_token(&path) {
         Ok(_) if path.is_file() => Ok((None, Some(path))),
         // A pipe can be read only once.
-        Ok(text) => Ok((Some(text.trim().to_owned()), None)),
+        Ok(token) => Ok((Some(token), None)),
         Err(source) => Err(Error::ReadFile { path, source }),
     }
 }

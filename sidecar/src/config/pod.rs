@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use callboard::internal::config::SERVICE_ACCOUNT_TOKEN;
+use callboard::internal::config::read_token;
 use serde::Deserialize;
 
 use super::inbound::InboundAddress;
@@ -100,8 +101,8 @@ fn if_present(path: &str) -> Option<PathBuf> {
 
 /// Reads the claims of the pod's token. The servers verify it, not the sidecar.
 fn identity(token_file: &Path) -> Result<Identity, Error> {
-    let token = std::fs::read_to_string(token_file)
-        .map_err(|error| unusable_token(token_file, &error.to_string()))?;
+    let token =
+        read_token(token_file).map_err(|error| unusable_token(token_file, &error.to_string()))?;
     parse_identity(&token).ok_or_else(|| unusable_token(token_file, "it names no pod"))
 }
 

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use callboard::internal::config::read_bounded;
 use callboard::internal::net::FileVersion;
 use callboard_proto::api::acme::IssuedCertificate;
 use callboard_proto::encoding::BYTE_ORDER_MARK;
@@ -66,8 +67,6 @@ pub(super) struct Contents {
 enum Fault {
     #[error(transparent)]
     Read(#[from] io::Error),
-    #[error("it is larger than {FILE_MAX} bytes")]
-    TooLarge,
     #[error("it is not in the PEM format")]
     NotPem,
     #[error("its PEM is incomplete or damaged")]
@@ -227,10 +226,7 @@ struct PemFile {
 
 impl PemFile {
     fn read(path: &Path) -> Result<PemFile, Fault> {
-        if path.metadata()?.len() > FILE_MAX {
-            return Err(Fault::TooLarge);
-        }
-        PemFile::parse(&std::fs::read(path)?)
+        PemFile::parse(&read_bounded(path, FILE_MAX)?)
     }
 
     fn parse(bytes: &[u8]) -> Result<PemFile, Fault> {

@@ -7,6 +7,7 @@ use std::hash::Hasher as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use callboard::internal::config::read_bounded;
 use callboard_common::tls::check_renewal;
 use callboard_common::tls::issue::Issued;
 use rustls::crypto::{CryptoProvider, ring};
@@ -156,13 +157,7 @@ fn contents(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<u8>, TlsError> {
         path: path.to_owned(),
         source,
     };
-    if std::fs::metadata(path).map_err(failed)?.len() > FILE_MAX {
-        return Err(TlsError::Content {
-            path: path.to_owned(),
-            reason: format!("is larger than {FILE_MAX} bytes"),
-        });
-    }
-    let bytes = std::fs::read(path).map_err(failed)?;
+    let bytes = read_bounded(path, FILE_MAX).map_err(failed)?;
     hasher.write_usize(bytes.len());
     hasher.write(&bytes);
     Ok(bytes)

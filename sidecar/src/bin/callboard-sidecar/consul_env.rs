@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use callboard_proto::encoding;
+use callboard::internal::config::read_token;
 use callboard_sidecar::ControlConfig;
 
 const ADDRESS: &str = "CONSUL_HTTP_ADDR";
@@ -35,9 +35,8 @@ pub(crate) fn variables(
 
     // Most clients outside Go read no file.
     if let Some(path) = &control.token_file {
-        let text = std::fs::read(path).and_then(encoding::decode);
-        let text = text.with_context(|| format!("reading {}", path.display()))?;
-        variables.insert(TOKEN.to_owned(), text.trim().to_owned());
+        let token = read_token(path).with_context(|| format!("reading {}", path.display()))?;
+        variables.insert(TOKEN.to_owned(), token);
         variables.insert(TOKEN_FILE.to_owned(), path.display().to_string());
     } else if let Some(token) = &control.token {
         variables.insert(TOKEN.to_owned(), token.clone());
