@@ -45,7 +45,8 @@ use crate::retry::RetryBudget;
 /// - **Add this middleware last.** It learns from the body whether a request was sent, so later
 ///   middlewares see every body as a stream. One that refuses a stream gets the plain request, and
 ///   then only idempotent requests are retried.
-/// - reqwest sends the same `Host` after a redirect. If services redirect to other hosts, use
+/// - reqwest sends the same `Host` after a redirect. So a GET or HEAD that is redirected to another
+///   host is sent once more, with the endpoint's address as `Host`. For other methods, use
 ///   [`Self::address_as_host`].
 /// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless
 ///   of the client's policy. One to another host is returned.
@@ -57,8 +58,8 @@ use crate::retry::RetryBudget;
 ///   Status 303, and other methods unless they keep a body, need a relative `Location` or
 ///   [`Self::address_as_host`].
 /// - reqwest applies `no_proxy` to the endpoint's address. If the variable exempts only the name of
-///   the service, a client with default settings sends the request, and a warning says so once. It
-///   lacks your default headers and timeouts, unless you set a [`Self::direct_client`].
+///   the service, the call fails before anything is sent. Add the addresses, or set a
+///   [`Self::direct_client`].
 /// - Instances in the mesh are called in plaintext, which needs permissive mode. In strict mode the
 ///   call fails, and its error says so.
 ///
@@ -192,7 +193,8 @@ impl Balance {
 
         // With `address_as_host`, reqwest derives `Host` from the endpoint's address, unless the
         // caller has set the header. Check that now, because `take_parts` adds a missing `Host`.
-        let host_from_url = self.address_as_host && !request.headers().contains_key(HOST);
+        let has_own_host = request.headers().contains_key(HOST);
+        let host_from_url = self.address_as_host && !has_own_host;
         let (mut head, body) = take_parts(&mut request, extensions)?;
 
         // reqwest's timeout becomes the deadline for all attempts together, unless the extensions
@@ -233,6 +235,7 @@ impl Balance {
             extensions: Mutex::new(extensions),
             proxies,
             host_from_url,
+            has_own_host,
         };
 
         let mut request = Box::new(http::Request::from_parts(head, body));

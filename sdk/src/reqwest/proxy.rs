@@ -1,24 +1,23 @@
 //! Applies `no_proxy` to the name of a service. reqwest would apply it to the address of the
 //! endpoint.
 
-use std::sync::OnceLock;
-
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{Client, Url};
 
-/// The proxies that the environment sets, and a client that uses none.
+use crate::error::Error;
+
+/// The proxies that the environment sets, and the application's client that uses none.
 pub(super) struct Proxies {
     matcher: Matcher,
-    /// The application's, or else one with default settings from its first use on.
-    direct: OnceLock<Client>,
+    direct: Option<Client>,
 }
 
 impl Proxies {
     pub(super) fn from_env(direct: Option<Client>) -> Self {
         Self {
             matcher: Matcher::from_env(),
-            direct: direct.map(OnceLock::from).unwrap_or_default(),
+            direct,
         }
     }
 
@@ -28,25 +27,23 @@ impl Proxies {
     }
 
     /// Returns the client that reaches an endpoint without a proxy; none if every client does.
-    pub(super) fn bypass(&self, endpoint: &Url) -> reqwest::Result<Option<&Client>> {
+    pub(super) fn bypass(&self, endpoint: &Url) -> Result<Option<&Client>, Error> {
         let uri = endpoint.as_str().parse();
         let is_proxied = uri.is_ok_and(|uri| self.apply_to(&uri));
         if !is_proxied {
             return Ok(None);
         }
 
-        // Of concurrent first calls, only the one whose client is stored warns.
-        if self.direct.get().is_none() {
-            let client = Client::builder().no_proxy().build()?;
-            if self.direct.set(client).is_ok() {
-                tracing::warn!(
-                    address = endpoint.host_str(),
-                    "no_proxy names a service but not its addresses, so it is called without the \
-                     default headers and other settings of the reqwest client, and without later \
-                     middlewares; add the addresses, or set Balance::direct_client"
-                );
-            }
-        }
-        Ok(self.direct.get())
+        // reqwest neither takes a proxy for one request nor reveals the settings of a client. A client
+        // that is built here would lack the default headers, and the proxy must not see them.
+        let direct = self.direct.as_ref().ok_or_else(|| Error::Config {
+            setting: "no_proxy",
+            reason: format!(
+                "it names the service but not its address {}, so reqwest would send the request to \
+                 the proxy; add the address or its network, or set Balance::direct_client",
+                endpoint.host_str().unwrap_or_default()
+            ),
+        })?;
+        Ok(Some(direct))
     }
 }

@@ -6,12 +6,12 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Once;
+use std::sync::{LazyLock, Once};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::Method;
 use http::header::{HOST, LOCATION};
+use http::{HeaderValue, Method};
 use http_body::Frame;
 use reqwest::{Body, Request, Response, Url};
 
@@ -60,6 +60,20 @@ pub(super) fn within_endpoint(called: &Url, request: &Request, response: &Respon
     url.set_path(location.path());
     url.set_query(location.query());
     Some(url)
+}
+
+/// Returns whether a request to `endpoint` was redirected to a URL that its `Host` does not name.
+pub(super) fn has_misled(host: &HeaderValue, endpoint: &Url, reached: &Url) -> bool {
+    // A response that a later middleware has made has this placeholder.
+    static NO_URL: LazyLock<Url> =
+        LazyLock::new(|| Response::from(http::Response::new("")).url().clone());
+
+    reached.origin() != endpoint.origin() && host != reached.authority() && *reached != *NO_URL
+}
+
+/// Returns a copy of a request that changes nothing, and so may be sent twice.
+pub(super) fn copy_if_safe(request: &Request) -> Option<Request> {
+    request.method().is_safe().then(|| request.try_clone())?
 }
 
 /// Returns a copy of a request whose body is a stream, so that reqwest returns a redirect that needs

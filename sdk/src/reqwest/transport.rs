@@ -33,6 +33,8 @@ pub(super) struct Sender<'a> {
     pub(super) proxies: Option<&'a Proxies>,
     /// Whether `Host` is left to reqwest, which derives it from the URL of each request.
     pub(super) host_from_url: bool,
+    /// Whether the application has set `Host`, which reqwest then sends to every host.
+    pub(super) has_own_host: bool,
 }
 
 /// Stands for the connection that reqwest uses for an attempt.
@@ -118,7 +120,14 @@ impl Transport<Body> for Sender<'_> {
             Some(Body::wrap(body))
         };
 
-        let response = self.exchange(lease, request, upload).await?;
+        let keeps_host = !self.host_from_url && !self.has_own_host;
+        let host = request.headers().get(HOST).filter(|_| keeps_host).cloned();
+        let copy = host.as_ref().and_then(|_| redirect::copy_if_safe(&request));
+
+        let mut response = self.exchange(lease, request, upload).await?;
+        if host.is_some_and(|host| redirect::has_misled(&host, &lease.url, response.url())) {
+            response = self.repeat_without_host(copy, response).await?;
+        }
         let final_url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
 
@@ -127,9 +136,6 @@ impl Transport<Body> for Sender<'_> {
         // undelivered request, so that neither is attributed to this attempt.
         if final_url != lease.url {
             load::take_hop_headers(&mut response);
-            if !self.host_from_url && final_url.origin() != lease.url.origin() {
-                redirect::warn_of_stale_host_header(&final_url);
-            }
         }
 
         // The caller's `Response::url` reads a private extension of reqwest, which only this
@@ -193,6 +199,33 @@ impl Sender<'_> {
         result.map_err(|error| classify_failure(error, stage, self.template.method(), upload))
     }
 
+    /// Replaces the response of another host, to which reqwest has followed a redirect with the
+    /// service's `Host`. Without that header, reqwest derives it from each URL. `request` is none if
+    /// it must not be sent again.
+    async fn repeat_without_host(
+        &self,
+        request: Option<Request>,
+        misled: Response,
+    ) -> Result<Response, SendFailure<Body>> {
+        if let Some(mut request) = request {
+            request.headers_mut().remove(HOST);
+            let endpoint = request.url().origin();
+            let response = self.execute(request).await.map_err(|error| SendFailure {
+                fault: Fault::Caller,
+                cause: error.into(),
+                request: None,
+            })?;
+
+            // An endpoint with virtual hosts may redirect only under the name of its service.
+            if response.url().origin() != endpoint {
+                return Ok(response);
+            }
+        }
+
+        redirect::warn_of_stale_host_header(misled.url());
+        Ok(misled)
+    }
+
     /// Follows the redirects that reqwest has left or failed at, as long as they stay within the
     /// endpoint. `result` is that of `request`, which was sent.
     async fn follow_redirects(
@@ -244,7 +277,7 @@ impl Sender<'_> {
     /// application's client would use a proxy for the endpoint.
     async fn execute(&self, request: Request) -> Result<Response, Error> {
         if let Some(proxies) = self.proxies
-            && let Some(direct) = proxies.bypass(request.url())?
+            && let Some(direct) = proxies.bypass(request.url()).map_err(Error::middleware)?
         {
             return Ok(direct.execute(request).await?);
         }

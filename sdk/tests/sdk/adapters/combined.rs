@@ -322,28 +322,27 @@ async fn reqwest_applies_no_proxy_to_the_name_of_the_service() {
         ]);
         let output = callboard_tests::process::succeed(&mut child);
         assert!(output.contains("1 passed"), "{output}");
-        assert_eq!(output.matches("default headers").count(), 1, "{output}");
         return;
     }
-    tracing_subscriber::fmt().init();
 
-    let balance = Balance::new(&catalog(&[echo().await.0]));
-    for _ in 0..3 {
-        let request = middleware(balance.clone()).get("http://users.service.consul/");
-        assert_eq!(request.send().await.unwrap().status(), 200);
-    }
+    let address = server(|request| {
+        let mut response = Response::new(Frames::data(""));
+        *response.headers_mut() = request.headers().clone();
+        response
+    });
+    let catalog = catalog(&[address.await.0]);
+    let balance = Balance::new(&catalog);
 
-    let client =
-        middleware(balance.direct_client(reqwest::Client::builder().no_proxy().build().unwrap()));
-    assert_eq!(
-        client
-            .get("http://users.service.consul/")
-            .send()
-            .await
-            .unwrap()
-            .status(),
-        200
-    );
+    // No client but the application's may send it, and that one would use the proxy.
+    let request = middleware(balance.clone()).get("http://users.service.consul/");
+    let error = request.send().await.unwrap_err().to_string();
+    assert!(error.contains("but not its address 127.0.0.1"), "{error}");
+    assert_eq!(failures(&catalog.balancer("users", Policy::default())), 0);
+
+    let direct = reqwest::Client::builder().no_proxy().user_agent("own");
+    let client = middleware(balance.direct_client(direct.build().unwrap()));
+    let response = client.get("http://users.service.consul/").send().await;
+    assert_eq!(response.unwrap().headers()["user-agent"], "own");
     client
         .get("http://users/")
         .send()

@@ -180,6 +180,22 @@ async fn a_redirect_is_not_followed_against_the_policy_to_other_services_or_for_
 }
 
 #[tokio::test]
+async fn a_get_that_is_redirected_to_another_host_is_answered_under_that_name() {
+    let other = server(redirect).await.0;
+    let (address, received) = server(redirect).await;
+    let client = client(Balance::new(&catalog(&[address])));
+    let url = format!("http://users/302?http://{other}/");
+
+    let response = client.get(&url).send().await.unwrap();
+    assert_eq!(response.headers()["got-host"], other.to_string());
+    assert!(!response.headers().contains_key("got-authorization"));
+
+    let before = received.counts().1;
+    client.post(&url).send().await.unwrap();
+    assert_eq!(received.counts().1, before + 1, "a POST is sent once");
+}
+
+#[tokio::test]
 async fn with_the_address_as_host_a_redirect_has_that_of_its_location() {
     let other = server(redirect).await.0;
     let client = client(Balance::new(&catalog(&[server(redirect).await.0])).address_as_host());
