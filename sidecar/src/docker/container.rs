@@ -8,6 +8,8 @@ use rustix::process::Signal;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
+use super::signals::Signals;
+
 /// The response to `GET /containers/ID/json`. Go writes empty lists and maps as null.
 #[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -104,10 +106,10 @@ impl Container {
         self.state.health.is_some()
     }
 
-    /// `signals` are those that the engine has sent it, by number, with the last time of each.
-    pub(super) fn condition(&self, signals: Option<&BTreeMap<i32, SystemTime>>) -> Condition {
-        let mut signals = signals.into_iter().flatten();
-        if signals.any(|(signal, sent)| *sent > self.state.started_at && self.stops_at(*signal)) {
+    /// `signals` are those that the engine has sent it.
+    pub(super) fn condition(&self, signals: Option<&Signals>) -> Condition {
+        let of_run = signals.map(|it| it.of_run(self.state.started_at, SystemTime::now()));
+        if of_run.is_some_and(|mut signals| signals.any(|signal| self.stops_at(signal))) {
             return Condition::Stopping;
         }
         if self.state.status == "paused" {

@@ -158,20 +158,26 @@ struct Attributes {
     signal: Option<String>,
 }
 
-/// A signal that the engine has sent.
-pub(super) struct SentSignal {
-    pub(super) container: String,
-    pub(super) number: i32,
-    pub(super) at: SystemTime,
-}
-
 impl Event {
-    pub(super) fn signal(self) -> Option<SentSignal> {
-        let attributes = self.actor.attributes.filter(|_| self.action == "kill")?;
-        Some(SentSignal {
-            container: self.actor.id,
-            number: attributes.signal?.parse().ok()?,
-            at: SystemTime::UNIX_EPOCH + Duration::from_nanos(self.time_ns),
-        })
+    pub(super) fn container(&self) -> &str {
+        &self.actor.id
+    }
+
+    pub(super) fn time(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_nanos(self.time_ns)
+    }
+
+    pub(super) fn is_start(&self) -> bool {
+        self.action == "start"
+    }
+
+    /// The number of the signal that the engine has sent, if that is the event.
+    pub(super) fn signal(&self) -> Option<i32> {
+        let attributes = self
+            .actor
+            .attributes
+            .as_ref()
+            .filter(|_| self.action == "kill")?;
+        attributes.signal.as_ref()?.parse().ok()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use callboard::Cause;
 use futures_util::StreamExt as _;
@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use super::container::Container;
 use super::engine::{Engine, Events};
+use super::signals::Signals;
 
 const RETRY: Duration = Duration::from_secs(1);
 /// The engine drops events for a slow reader.
@@ -25,8 +26,7 @@ pub(super) struct Host {
     pub(super) containers: BTreeMap<String, Known>,
     /// Whether the engine has been asked for each container of a list, so that no other runs.
     pub(super) is_complete: bool,
-    /// When each signal was last sent.
-    pub(super) signals: BTreeMap<String, BTreeMap<i32, SystemTime>>,
+    pub(super) signals: BTreeMap<String, Signals>,
 }
 
 /// What the engine has last said about a container.
@@ -105,10 +105,19 @@ async fn read_events(
     changed: &Notify,
 ) -> Result<Infallible, Cause> {
     loop {
-        if let Some(signal) = events.next().await?.signal() {
+        let event = events.next().await?;
+        if let Some(number) = event.signal() {
             host.send_modify(|host| {
-                let sent = host.signals.entry(signal.container).or_default();
-                sent.insert(signal.number, signal.at);
+                let signals = host
+                    .signals
+                    .entry(event.container().to_owned())
+                    .or_default();
+                signals.record_signal(number, event.time());
+            });
+        } else if event.is_start() {
+            host.send_if_modified(|host| {
+                let signals = host.signals.get_mut(event.container());
+                signals.map(|it| it.record_start(event.time())).is_some()
             });
         }
         changed.notify_one();

@@ -17,6 +17,7 @@ mod leftovers;
 mod refusals;
 mod registration;
 mod run;
+mod signals;
 #[cfg(test)]
 mod tests;
 

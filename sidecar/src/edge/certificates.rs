@@ -46,6 +46,8 @@ struct Loaded {
     /// The certificates for each name or wildcard, the newest first.
     by_name: HashMap<String, Vec<Arc<Certificate>>>,
     faults: Vec<String>,
+    /// Those for which a fault says that they are not valid. The clock may come to differ.
+    untimely: Vec<Arc<Certificate>>,
 }
 
 impl Certificates {
@@ -236,7 +238,8 @@ impl Certificates {
                 return self.replace(Loaded::new(loaded.all.clone(), faults));
             }
         };
-        if read.as_ref() == Some(&listing) {
+        let is_outdated = loaded.untimely.iter().any(|it| is_valid(it, now()));
+        if read.as_ref() == Some(&listing) && !is_outdated {
             return;
         }
 
@@ -323,6 +326,7 @@ impl Loaded {
             all,
             by_name,
             faults,
+            untimely: Vec::new(),
         }
     }
 
@@ -335,19 +339,26 @@ impl Loaded {
         } = contents;
         // Without any certificate no client could be served.
         let keeps_all = certificates.is_empty();
+        let mut untimely = Vec::new();
 
         for earlier in &self.all {
             let file = earlier.path.display();
             match certificates.iter().find(|it| it.path == earlier.path) {
                 Some(new) if is_valid(new, now) || !is_valid(earlier, now) => continue,
-                Some(_) => faults.push(format!("{file}: it has expired, or is not valid yet")),
+                Some(new) => {
+                    faults.push(format!("{file}: it has expired, or is not valid yet"));
+                    untimely.push(Arc::clone(new));
+                }
                 None if !keeps_all && !listing.has(&earlier.path) => continue,
                 None if faults.is_empty() => faults.push(format!("{file}: it is empty or gone")),
                 None => {}
             }
             certificates.push(Arc::clone(earlier));
         }
-        Loaded::new(certificates, faults)
+        Loaded {
+            untimely,
+            ..Loaded::new(certificates, faults)
+        }
     }
 
     /// Returns the certificates for a name: its own, and then those with a wildcard.
@@ -420,4 +431,38 @@ impl ResolvesServerCert for Certificates {
 pub(super) fn now() -> i64 {
     let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     elapsed.as_secs().cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_certificate_that_came_early_is_no_fault_once_it_is_valid() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |not_before: SystemTime| {
+            let key = rcgen::KeyPair::generate().unwrap();
+            let mut params = rcgen::CertificateParams::new(["a.test".to_owned()]).unwrap();
+            params.not_before = not_before.into();
+            let text = key.serialize_pem() + &params.self_signed(&key).unwrap().pem();
+            std::fs::write(directory.path().join("a.pem"), text).unwrap();
+        };
+        write(SystemTime::UNIX_EPOCH);
+        let certificates = Certificates::open(Some(directory.path()), None, false).unwrap();
+        let mut read = None;
+        let mut seen = None;
+
+        let begins = SystemTime::now() + Duration::from_secs(2);
+        write(begins);
+        certificates.look(&mut read, &mut seen);
+        certificates.look(&mut read, &mut seen);
+        let has_fault = !certificates.faults().is_empty();
+        assert!(has_fault || SystemTime::now() + Duration::from_secs(1) > begins);
+
+        // This blocks the task that follows the files, so only the looks below count.
+        std::thread::sleep(begins.duration_since(SystemTime::now()).unwrap_or_default());
+        certificates.look(&mut read, &mut seen);
+        certificates.look(&mut read, &mut seen);
+        assert_eq!(certificates.faults(), [""; 0]);
+    }
 }
