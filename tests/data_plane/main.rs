@@ -59,3 +59,4 @@ mod traces;
 mod unenforced;
 mod upstreams;
 mod visitors;
+mod wrong_clock;

@@ -6,12 +6,14 @@
 //! agree, and keys only ever move to the new endpoint. Where all endpoints are new, chances are
 //! relative to that of the oldest.
 //!
-//! Start times come from the servers' clocks. A start time in the future counts from when this
-//! client first saw the endpoint; one too far in the past shortens the slow start. Pure; built with
-//! a picker, asked by `filter`.
+//! Start times come from the servers' clocks. One that is a little in the future counts from when this
+//! client first saw the endpoint. One that is far in it says nothing, so the endpoint counts as old.
+//! Pure; built with a picker, asked by `filter`.
 
 use std::collections::HashMap;
 use std::time::Duration;
+
+use callboard_proto::clock::is_wrong;
 
 use super::endpoint_set::EndpointSet;
 use super::hash;
@@ -196,8 +198,11 @@ fn new_endpoints(
             // Keep the start computed earlier, so that steps of the wall clock have no effect.
             Some(earlier) if earlier.started_s == started_s => earlier.began_ms,
             _ => {
-                // A start in the future counts as now: the server's clock is ahead.
+                // Counting a wrong clock's start as now would repeat the slow start at every update.
                 let age_ms = wall_ms - (started_s as i64).saturating_mul(1000);
+                if age_ms < 0 && is_wrong(age_ms / 1000) {
+                    continue;
+                }
                 now_ms - age_ms.max(0)
             }
         };
@@ -287,9 +292,15 @@ mod tests {
     }
 
     #[test]
+    fn a_start_that_a_wrong_clock_has_put_in_the_future_holds_no_call_back() {
+        let set = set(&Clock::manual(), &[EPOCH - 1000, EPOCH + 86_400]);
+        assert!(SlowStartState::build(&SlowStart::default(), 1.0, &set, &[]).is_none());
+    }
+
+    #[test]
     fn a_server_whose_clock_is_ahead_starts_when_it_is_first_seen() {
         let clock = Clock::manual();
-        let set = set(&clock, &[EPOCH - 1000, EPOCH + 3600]);
+        let set = set(&clock, &[EPOCH - 1000, EPOCH + 20]);
         let first = SlowStartState::build(&SlowStart::default(), 1.0, &set, &[]).unwrap();
         clock.advance(Duration::from_secs(15));
         let again = SlowStartState::build(&SlowStart::default(), 1.0, &set, &[&first]).unwrap();

@@ -334,7 +334,7 @@ impl Client {
         self.base
             .traffic
             .owner
-            .get_or_init(|| registered.mark().to_owned());
+            .get_or_init(|| registered.mark().clone());
     }
 
     /// Says in the last summary how this process or its application has ended.

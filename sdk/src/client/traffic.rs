@@ -29,6 +29,7 @@ use self::served::add_served;
 use crate::call::{CallStats, ServedLog};
 use crate::config::ClientBuilder;
 use crate::endpoint::{EjectionState, EndpointKey, Period};
+use crate::registration::Mark;
 use crate::registry::{Api, host_name, wrong_clock};
 use crate::snapshot::{Member, Snapshot};
 
@@ -54,7 +55,7 @@ pub(super) struct Traffic {
     edge: Mutex<Option<EdgeState>>,
     life: Mutex<Option<ProcessLife>>,
     /// The mark of the registration whose application this process runs.
-    pub(super) owner: OnceLock<String>,
+    pub(super) owner: OnceLock<Mark>,
     /// Asks for the last summary, and says that it has been sent.
     ending: CancellationToken,
     ended: CancellationToken,
@@ -116,7 +117,7 @@ impl Traffic {
         let mut life = self.life.lock();
         let life = life.get_or_insert_default();
         life.host = host_name();
-        life.owner = self.owner.get().cloned();
+        life.owner = self.owner.get().map(|mark| mark.as_str().to_owned());
         change(life);
     }
 

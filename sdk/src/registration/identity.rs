@@ -7,7 +7,6 @@
 //! by `reconcile`.
 
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::{AgentService, OWNER_META, SLOT_META, ServiceRequest};
@@ -16,6 +15,7 @@ use callboard_proto::api::query::{ReadOptions, escape};
 use callboard_proto::condition::Cause;
 use tracing::{debug, warn};
 
+use super::mark::Mark;
 use super::own_instance::own_rows;
 use super::own_row::OwnRow;
 use super::service::{META_MAX, Service};
@@ -24,7 +24,7 @@ use crate::registry::Api;
 
 /// The ID and the address of one registration.
 pub(super) struct Identity {
-    owner: String,
+    owner: Mark,
     /// The prefix of alternative IDs.
     base: String,
     /// Whether the ID may be in use by another process, so that it is looked up before it is
@@ -68,15 +68,12 @@ impl Identity {
     /// Prepares a registration: adds its owner. `has_node`: the client names the node and its
     /// address.
     pub(super) fn new(service: &mut Service, has_node: bool) -> Self {
-        // The time comes first and has a fixed width, so that owners compare by their age.
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_us = since_epoch.unwrap_or_default().as_micros();
-        let owner = format!("{now_us:014x}{:04x}", fastrand::u16(..));
+        let owner = Mark::new();
 
         // With one pair too many the registry would refuse the whole registration.
         let meta = &mut service.request.meta;
         if meta.len() < META_MAX {
-            meta.insert(OWNER_META.to_owned(), owner.clone());
+            meta.insert(OWNER_META.to_owned(), owner.as_str().to_owned());
         }
 
         // Another process of the service may derive the same ID, unless the application chose it.
@@ -116,14 +113,14 @@ impl Identity {
         }
 
         // Being registered matters more than keeping the keys.
-        match own_rows(api, service, &self.owner).await {
+        match own_rows(api, service, self.owner.as_str()).await {
             Ok(rows) => {
                 let instances = rows.into_iter().map(|row| row.service);
                 let first = instances
                     .filter(|row| {
                         row.meta
                             .get(OWNER_META)
-                            .is_some_and(|owner| **owner == *self.owner)
+                            .is_some_and(|owner| &**owner == self.owner.as_str())
                     })
                     .min_by_key(|row| row.create_index);
                 self.former_slot = first.and_then(|row| row.slot);
@@ -132,8 +129,19 @@ impl Identity {
         }
     }
 
-    /// Tells hashing callers the former slot, if there is one.
-    pub(super) fn write_slot(&self, request: &mut ServiceRequest) {
+    /// Notes the row that the first registration replaces, whose process is the earlier one.
+    pub(super) fn follow(&self, row: &AgentService) {
+        if let Some(earlier) = row.meta.get(OWNER_META) {
+            self.owner.follow(earlier);
+        }
+    }
+
+    /// Writes the present mark, and for hashing callers the former slot, if there is one.
+    pub(super) fn write_to(&self, request: &mut ServiceRequest) {
+        if let Some(owner) = request.meta.get_mut(OWNER_META) {
+            self.owner.as_str().clone_into(owner);
+        }
+
         if let Some(slot) = self.former_slot
             && request.meta.len() < META_MAX
         {
@@ -216,8 +224,8 @@ impl Identity {
             return false;
         }
         match row.meta.get(OWNER_META) {
-            Some(owner) if **owner == *self.owner => false,
-            Some(owner) => self.shares_id || **owner > *self.owner,
+            Some(owner) if &**owner == self.owner.as_str() => false,
+            Some(owner) => self.shares_id || &**owner > self.owner.as_str(),
             // Another program registered or changed it.
             None => self.shares_id,
         }
@@ -250,7 +258,7 @@ impl Identity {
     /// else with the owner.
     pub(super) fn further_id(&self, request: &ServiceRequest) -> String {
         let base = &self.base;
-        let with_owner = format!("{base}-{}", self.owner);
+        let with_owner = format!("{base}-{}", self.owner.as_str());
         // Without a port, only the owner tells the processes of a node apart.
         let port = request.port;
         if port == 0 {
@@ -353,7 +361,7 @@ mod tests {
         let (taken, owner) = id(Service::new("web"));
         assert_eq!(
             taken,
-            format!("web-{owner}"),
+            format!("web-{}", owner.as_str()),
             "nothing else tells the processes apart"
         );
     }

@@ -13,6 +13,7 @@ mod grpc_messages;
 mod identity;
 mod in_flight;
 mod in_process_check;
+mod mark;
 mod observed_state;
 mod own_instance;
 mod own_row;
@@ -24,6 +25,7 @@ pub(crate) mod registered;
 mod runtime_watchdog;
 pub(crate) mod service;
 mod service_quality;
+mod start_time;
 mod state;
 
 pub(crate) use finding::Finding;
@@ -37,5 +39,6 @@ pub(crate) use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, RegistrationState};
 
+pub(crate) use mark::Mark;
 #[cfg(feature = "axum")]
 pub(crate) use quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};

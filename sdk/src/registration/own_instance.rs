@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::mark::Mark;
 use super::state::SharedState;
 use crate::error::{Error, chain};
 use crate::registry::Api;
@@ -25,8 +26,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct OwnInstance {
     state: Arc<SharedState>,
     service: String,
-    /// The value of [`OWNER_META`].
-    mark: String,
+    mark: Mark,
     lookup: Mutex<Lookup>,
 }
 
@@ -40,7 +40,7 @@ struct Lookup {
 }
 
 impl OwnInstance {
-    pub(super) fn new(state: Arc<SharedState>, service: String, mark: String) -> Self {
+    pub(super) fn new(state: Arc<SharedState>, service: String, mark: Mark) -> Self {
         Self {
             state,
             service,
@@ -88,7 +88,7 @@ impl OwnInstance {
     }
 
     async fn read_node(&self, api: &Api) -> Result<Option<String>, Error> {
-        let entries = own_rows(api, &self.service, &self.mark).await?;
+        let entries = own_rows(api, &self.service, self.mark.as_str()).await?;
 
         // The node that lost the instance may list it for a while, with an expired check.
         let entries = entries.into_iter();

@@ -11,6 +11,7 @@ use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::query::escape;
 use callboard_proto::check::DRAINING;
 use callboard_proto::condition::Cause;
+use callboard_proto::instance::STARTED_META;
 use http::{Method, StatusCode};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +22,7 @@ use super::identity::Identity;
 use super::observed_state::ObservedState;
 use super::reconcile_plan::{Act, ActResult, ReconcilePlan};
 use super::service::Service;
+use super::start_time::start_time_s;
 use super::state::{Phase, SharedState};
 use crate::error::{Error, chain};
 use crate::registry::PresenceId;
@@ -196,6 +198,11 @@ impl Reconciler {
             _ => {}
         }
 
+        // A response has just shown whether the clock is right.
+        if outcome == ActResult::Done {
+            self.correct_start_time();
+        }
+
         // Log before publishing: `log` recognizes a repeated failure by the previously published
         // error.
         self.log(act, &result, registers_again);
@@ -332,6 +339,8 @@ impl Reconciler {
             self.identity
                 .remember_slot(&self.api, self.service.name())
                 .await;
+        } else if !self.identity.shares_id() {
+            self.follow_predecessor().await?;
         }
 
         // Registering under the ID of another process would replace that process.
@@ -345,6 +354,37 @@ impl Reconciler {
         let path = "/v1/agent/service/register?replace-existing-checks=true";
         self.send_definition(path, status).await?;
         Ok(InstanceState::Correct)
+    }
+
+    /// Makes sure that a process which has this ID now yields it, whatever its clock said.
+    async fn follow_predecessor(&self) -> Result<(), Error> {
+        match self.read_row().await {
+            Ok(Some(row)) => self.identity.follow(&row),
+            Err(error) if !error.is_refusal() => return Err(error),
+            // The registration that follows reports a refusal in its own words.
+            Ok(None) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Has the start time sent again if the clock was wrong when it was taken.
+    fn correct_start_time(&mut self) {
+        let Some(stated_s) = &mut self.service.derived.started_s else {
+            return;
+        };
+        let started_s = start_time_s();
+        if std::mem::replace(stated_s, started_s) == started_s {
+            return;
+        }
+
+        let corrected = self.state.attributes.change("meta", |attributes| {
+            if let Some(started) = attributes.meta.get_mut(STARTED_META) {
+                *started = started_s.to_string();
+            }
+        });
+        if let Err(error) = corrected {
+            debug!(error = chain(&error), "could not correct the start time");
+        }
     }
 
     /// Returns whether another process that is still alive has registered this instance's ID.
@@ -426,7 +466,7 @@ impl Reconciler {
         // A copy is changed, so that `self.service` stays what the registry has if this fails.
         let mut service = Box::new(self.service.clone());
         let version = self.state.attributes.write_to(&mut service.request);
-        self.identity.write_slot(&mut service.request);
+        self.identity.write_to(&mut service.request);
         let body = encode("registering", &service.request(status, keeps_limits))?;
         self.put(&self.api.agent_target(path), body).await?;
 

@@ -8,6 +8,7 @@ use callboard_proto::definition::Figures;
 use tokio_util::sync::CancellationToken;
 
 use super::in_flight::InFlight;
+use super::mark::Mark;
 use super::own_instance::OwnInstance;
 use super::own_row::OwnRow;
 use super::state::{Phase, RegistrationState, SharedState};
@@ -82,11 +83,11 @@ impl Registered {
     #[must_use]
     pub fn owns(&self, owners: &Owners, key: impl AsRef<[u8]>) -> bool {
         let owner = owners.of(key);
-        owner.is_some_and(|owner| self.own_row.is(owner, self.id(), owners.snapshot()))
+        owner.is_some_and(|owner| self.own_row.is(owner, &self.state, owners.snapshot()))
     }
 
     /// Returns the value in its metadata that tells this registration from all others.
-    pub(crate) fn mark(&self) -> &str {
+    pub(crate) fn mark(&self) -> &Mark {
         &self.own_row.mark
     }
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::OnceLock;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::{ServiceRequest, WeightsRequest};
@@ -13,6 +12,7 @@ use callboard_proto::instance::STARTED_META;
 
 use super::in_flight::InFlight;
 use super::in_process_check::InProcessCheck;
+use super::start_time::start_time_s;
 
 /// An instance to be registered.
 ///
@@ -47,11 +47,13 @@ pub struct Service {
     pub(super) invalid: Option<String>,
 }
 
-/// The fields that were taken from the listener, and so may be replaced or refused.
+/// The fields that were taken from the listener or the clock, and so may be replaced or refused.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Derived {
     pub(super) id: bool,
     pub(super) address: bool,
+    /// The value of [`STARTED_META`], unless the application has set its own.
+    pub(super) started_s: Option<u64>,
 }
 
 /// Maximum number of metadata pairs that the registry accepts.
@@ -361,15 +363,11 @@ impl Service {
     /// Adds the time at which this process first registered, for callers with slow start. A value
     /// of the application stays, and nothing is added beyond the registry's limit.
     pub(super) fn add_start_time(&mut self) {
-        static STARTED: OnceLock<u64> = OnceLock::new();
-
         let meta = &mut self.request.meta;
         if meta.len() < META_MAX && !meta.contains_key(STARTED_META) {
-            let started_secs = STARTED.get_or_init(|| {
-                let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-                since_epoch.unwrap_or_default().as_secs()
-            });
-            meta.insert(STARTED_META.to_owned(), started_secs.to_string());
+            let started_s = start_time_s();
+            meta.insert(STARTED_META.to_owned(), started_s.to_string());
+            self.derived.started_s = Some(started_s);
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) use handle::{Owner, RegistryHandle, RegistrySettings};
 pub use kv::{KvPut, KvRemove};
 pub(crate) use kv::{kv_path, stored_key};
 pub(crate) use line_stream::{LineStream, QueryResponse};
-pub(crate) use own_clock::{host_name, wrong_clock};
+pub(crate) use own_clock::{host_name, is_clock_right, wrong_clock};
 pub(crate) use presence::{HeldPresence, Presence, PresenceId};
 pub use streamed_response::StreamedResponse;
 pub(crate) use transport::{Transport, TransportSettings};

@@ -62,6 +62,11 @@ pub(super) fn compare(headers: &HeaderMap) {
     }
 }
 
+/// Returns whether the last response agreed with the clock of this host.
+pub(crate) fn is_clock_right() -> bool {
+    *COMPARISON.lock() == Comparison::Right
+}
+
 /// Returns the difference for a traffic summary; none while the clocks agree.
 pub(crate) fn wrong_clock() -> Option<WrongClock> {
     let mut clock = WrongClock::default();

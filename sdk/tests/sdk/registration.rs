@@ -160,7 +160,11 @@ async fn a_refused_registration_is_an_error_and_is_not_retried() {
         "{error}"
     );
     client.shutdown().await;
-    assert_eq!(registry.log().len(), 1, "neither retried nor deregistered");
+    assert_eq!(
+        registry.count("PUT "),
+        1,
+        "neither retried nor deregistered"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -444,7 +448,8 @@ async fn registration_at_an_unavailable_registry_backs_off_to_a_limit() {
         let client = registry.client().unwrap();
         let me = client.register(web().in_background()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(600)).await;
-        let tried = registry.count("PUT /v1/agent/service/register");
+        // Each attempt begins with a look at the row that it would replace.
+        let tried = registry.count("GET /v1/agent/service/web-1");
         assert!(
             (360..=840).contains(&tried),
             "{fault:?}: {tried} attempts in ten minutes; the limit is four per heartbeat interval"

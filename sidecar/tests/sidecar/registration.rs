@@ -72,9 +72,9 @@ async fn the_application_is_registered_and_becomes_critical_before_it_is_deregis
     })));
 
     let (line, body) = loop {
-        // The presence is opened at the same time.
+        // The presence is opened at the same time, and the row with this ID is read first.
         match heard.recv().await.unwrap() {
-            (line, _) if line == "GET /v1/agent/presence" => {}
+            (line, _) if line.starts_with("GET /v1/agent/") => {}
             request => break request,
         }
     };
