@@ -6,7 +6,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// The files of a data directory, by name; those of the Raft log by their prefix.
-const OWN: [&str; 14] = [
+const OWN: [&str; 15] = [
     "log.redb",
     "lock",
     "advertise-addr",
@@ -18,6 +18,7 @@ const OWN: [&str; 14] = [
     "raft",
     "gossip.keys",
     "acl-tokens.json",
+    "acl-tokens-configured.json",
     "acl-bootstrap-reset",
     "definitions.json",
     "local-state",

@@ -111,7 +111,7 @@ impl AclKeys {
             fallback: fallback.unwrap_or_default(),
             key_list_policy: self.enable_key_list_policy.unwrap_or(false),
             hide_secrets: self.hide_secrets,
-            token_persistence: self.enable_token_persistence.unwrap_or(false),
+            token_persistence: self.enable_token_persistence.unwrap_or(true),
             initial_management: initial.map(|token| Secret::new(&token)),
             tokens,
             token_files,

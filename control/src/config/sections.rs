@@ -24,7 +24,7 @@ keys! {
         pub(super) default_policy: Option<String>,
         /// `allow`, `deny`, `extend-cache` or `async-cache`; checked, but without effect.
         pub(super) down_policy: Option<String>,
-        /// Stores the tokens of `acl set-agent-token` in the data directory. Default: `false`.
+        /// Stores the tokens of `acl set-agent-token` in the data directory. Default: `true`.
         pub(super) enable_token_persistence: Option<bool>,
         /// Requires the permission `list` to list keys. Default: `false`.
         pub(super) enable_key_list_policy: Option<bool>,

@@ -101,20 +101,13 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
 
 /// Tokens that changed in the files replace those in use. The others stay, also when they were set
 /// over HTTP.
-pub(super) fn reload_tokens(reloader: &mut Reloader, acl: Arc<Acl>, started: Arc<Config>) {
-    let seen = parking_lot::Mutex::new(started.acl.tokens.clone());
+pub(super) fn reload_tokens(reloader: &mut Reloader, acl: Arc<Acl>) {
     reloader.on_reload("acl.tokens", move |config| {
-        let before = std::mem::replace(&mut *seen.lock(), config.acl.tokens.clone());
         let mut result = Ok(());
         for token_use in acl::TokenUse::ALL {
-            let now = config.acl.tokens.get(token_use);
-            if before.get(token_use) != now {
-                let text = now
-                    .map(|token| token.reveal().to_string())
-                    .unwrap_or_default();
-                if let Err(error) = acl.set_token(token_use, &text) {
-                    result = Err(error.to_string());
-                }
+            let token = config.acl.tokens.get(token_use);
+            if let Err(error) = acl.configure_token(token_use, token.map_or("", |it| it.reveal())) {
+                result = Err(error.to_string());
             }
         }
         Box::pin(std::future::ready(result))

@@ -104,7 +104,7 @@ impl Node {
         reload_log_level(&mut reloader, process.log_level);
         reload_http_limits(&mut reloader, limits.clone(), cluster.clone());
         reload_identity(&mut reloader, host.identity.clone(), cluster.clone());
-        reload_tokens(&mut reloader, acl.clone(), config.clone());
+        reload_tokens(&mut reloader, acl.clone());
         reload_certificates(&mut reloader, prepared.certificates.all.clone());
         reload_definitions(&mut reloader, host.services.clone());
         let history_limits = reload_history(&mut reloader, config.history);

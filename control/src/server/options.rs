@@ -188,9 +188,7 @@ pub(super) fn acl_settings(config: &Config) -> AclSettings {
         node_name: config.node_name.as_str().into(),
         initial_management: acl.initial_management.clone(),
         tokens: acl.tokens.clone(),
-        tokens_file: folder
-            .filter(|_| acl.token_persistence)
-            .map(|folder| folder.join("acl-tokens.json")),
+        tokens_directory: folder.filter(|_| acl.token_persistence).cloned(),
         reset_file: folder.map(|folder| folder.join("acl-bootstrap-reset")),
         expiration: None,
     }

@@ -11,8 +11,7 @@ use tracing::error;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Uses each new token of a file, until stopped. The first one replaces a token that the node has
-/// stored.
+/// Uses each new token of a file, until stopped.
 pub(super) async fn follow(
     acl: Arc<Acl>,
     (token_use, path): (TokenUse, PathBuf),
@@ -31,7 +30,7 @@ pub(super) async fn follow(
     let mut used = None;
     loop {
         if let Some(token) = file.token().filter(|token| used.as_ref() != Some(token))
-            && let Err(error) = acl.set_token(token_use, used.insert(token))
+            && let Err(error) = acl.configure_token(token_use, used.insert(token))
         {
             error!(
                 error = &error as &dyn std::error::Error,

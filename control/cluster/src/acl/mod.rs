@@ -16,8 +16,9 @@ mod readable_secrets;
 mod resolver;
 pub mod seed;
 
-pub use crate::tokens::agent_tokens::{AgentTokens, SharedTokens, TokenUse, UnwritableTokens};
+pub use crate::tokens::agent_tokens::{AgentTokens, SharedTokens, TokenUse};
 pub use crate::tokens::cluster_rules::{AccessRules, LeaderRules};
+pub use crate::tokens::replaced::UnwritableTokens;
 pub use crate::tokens::secret::{Secret, digest, sha256};
 pub use access::{Access, Denial, MissingPermission, of_check};
 pub use expiry::{delete_expired_tokens, now};

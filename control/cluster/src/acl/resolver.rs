@@ -26,6 +26,7 @@ use super::access::{Access, Rights};
 use super::{AgentTokens, Secret, SharedTokens, TokenUse, UnwritableTokens, expiry};
 use crate::Cluster;
 use crate::tokens::cluster_rules::{AccessRules, LeaderRules};
+use crate::tokens::replaced::ReplacedTokens;
 use crate::tokens::secret::{same, sha256};
 
 /// The maximum number of tokens in the cache.
@@ -56,8 +57,8 @@ pub struct AclSettings {
     pub initial_management: Option<Secret>,
     /// The tokens of this node.
     pub tokens: AgentTokens,
-    /// Where replaced tokens are stored; `None` keeps them in memory.
-    pub tokens_file: Option<PathBuf>,
+    /// The directory in which replaced tokens are stored; `None` keeps them in memory.
+    pub tokens_directory: Option<PathBuf>,
     /// The file in which an operator allows another bootstrap.
     pub reset_file: Option<PathBuf>,
     /// The shortest and the longest lifetime of a token that expires.
@@ -80,7 +81,9 @@ pub struct Acl {
     /// Shows whether the cluster has tokens, until the leader has responded.
     cluster: Option<Cluster>,
     anonymous: SecretHash,
+    /// The tokens in effect, which follow from `replaced`.
     tokens: SharedTokens,
+    replaced: parking_lot::Mutex<ReplacedTokens>,
     rights_by_secret: Cache<SecretHash, CachedRights>,
     /// By the digest of a policy and the index of its last change.
     parsed_policies: Cache<(Text, Index), Arc<RuleSet>>,
@@ -108,14 +111,12 @@ impl Acl {
     /// # Errors
     /// If the token file exists and cannot be read.
     pub fn new(settings: AclSettings) -> Result<Acl, UnwritableTokens> {
-        let mut tokens = settings.tokens.clone();
-        if let Some(path) = settings.tokens_file.as_ref().filter(|_| settings.enabled) {
-            tokens.read(path)?;
-        }
+        let tokens =
+            ReplacedTokens::open(settings.tokens.clone(), settings.tokens_directory.clone())?;
         Ok(Acl::with_tokens(settings, tokens))
     }
 
-    fn with_tokens(settings: AclSettings, tokens: AgentTokens) -> Acl {
+    fn with_tokens(settings: AclSettings, tokens: ReplacedTokens) -> Acl {
         let reader = Secret::new(&uuid::Uuid::new_v4().to_string());
         Acl {
             settings,
@@ -124,7 +125,8 @@ impl Acl {
             leader: RwLock::default(),
             cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
-            tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
+            tokens: SharedTokens(Arc::new(RwLock::new(tokens.in_effect()))),
+            replaced: parking_lot::Mutex::new(tokens),
             rights_by_secret: Cache::new(CACHED_MAX),
             parsed_policies: Cache::new(PARSED_MAX),
         }
@@ -143,7 +145,7 @@ impl Acl {
                 datacenter,
                 ..AclSettings::default()
             },
-            AgentTokens::default(),
+            ReplacedTokens::default(),
         )
     }
 
@@ -303,12 +305,25 @@ impl Acl {
     /// # Errors
     /// If it cannot be stored. It is in use all the same until the process stops.
     pub fn set_token(&self, token_use: TokenUse, token: &str) -> Result<(), UnwritableTokens> {
-        let mut tokens = self.tokens.0.write();
-        tokens.set(token_use, token);
-        match &self.settings.tokens_file {
-            Some(path) => tokens.write(path),
-            None => Ok(()),
-        }
+        let mut replaced = self.replaced.lock();
+        let stored = replaced.replace(token_use, token);
+        *self.tokens.0.write() = replaced.in_effect();
+        stored
+    }
+
+    /// Takes a token from the settings. Only a changed one replaces that of [`Self::set_token`].
+    ///
+    /// # Errors
+    /// If the change cannot be stored. It is in effect all the same.
+    pub fn configure_token(
+        &self,
+        token_use: TokenUse,
+        token: &str,
+    ) -> Result<(), UnwritableTokens> {
+        let mut replaced = self.replaced.lock();
+        let stored = replaced.configure(token_use, token);
+        *self.tokens.0.write() = replaced.in_effect();
+        stored
     }
 
     /// The permissions of a caller. Without a token, the node's default token or the anonymous

@@ -1,18 +1,13 @@
 //! The tokens that this node uses for its own requests, and for callers without a token.
 //!
-//! They come from the settings and can be replaced over HTTP. With token persistence they are
-//! stored in the data directory, readable by the owner only; stored tokens take precedence over the
-//! settings.
+//! They come from the settings and can be replaced over HTTP; [`super::replaced`] decides between
+//! the two.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use callboard_common::private_files;
 use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
 use parking_lot::RwLock;
-use serde_json::{Map, Value};
 
 use super::secret::Secret;
 
@@ -107,15 +102,6 @@ impl SharedTokens {
     }
 }
 
-/// The token file cannot be read or written. The tokens in use are unchanged.
-#[derive(Debug, thiserror::Error)]
-#[error("agent tokens in {path}")]
-pub struct UnwritableTokens {
-    path: PathBuf,
-    #[source]
-    source: io::Error,
-}
-
 impl AgentTokens {
     /// The token for a use.
     #[must_use]
@@ -131,84 +117,11 @@ impl AgentTokens {
             self.tokens.insert(token_use, Secret::new(token))
         };
     }
-
-    /// Reads the tokens of a file, if it exists.
-    ///
-    /// # Errors
-    /// If the file cannot be read or is invalid.
-    pub fn read(&mut self, path: &Path) -> Result<(), UnwritableTokens> {
-        let failed = |source| UnwritableTokens {
-            path: path.to_owned(),
-            source,
-        };
-        let text = match std::fs::read_to_string(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            text => text.map_err(failed)?,
-        };
-        let map: Map<String, Value> =
-            serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
-        for (name, token) in map {
-            let (Some(token_use), Some(token)) = (TokenUse::from_name(&name), token.as_str())
-            else {
-                let text = format!("{name:?} is not a known token name with a text value");
-                return Err(failed(io::Error::new(io::ErrorKind::InvalidData, text)));
-            };
-            self.set(token_use, token);
-        }
-        Ok(())
-    }
-
-    /// Replaces the file as a whole, readable by its owner only.
-    ///
-    /// # Errors
-    /// If it cannot be written. The old file is unchanged.
-    pub fn write(&self, path: &Path) -> Result<(), UnwritableTokens> {
-        let map: Map<String, Value> = self
-            .tokens
-            .iter()
-            .map(|(token_use, token)| {
-                (
-                    token_use.as_str().to_owned(),
-                    Value::from(&**token.reveal()),
-                )
-            })
-            .collect();
-        let written = private_files::replace(path, Value::Object(map).to_string().as_bytes());
-        written.map_err(|source| UnwritableTokens {
-            path: path.to_owned(),
-            source,
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
-
-    #[test]
-    fn stored_tokens_are_readable_by_their_owner_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("acl-tokens.json");
-        let mut tokens = AgentTokens::default();
-        tokens.read(&path).unwrap();
-        tokens.set(TokenUse::Dns, "one");
-        tokens.set(TokenUse::Agent, "two");
-        tokens.write(&path).unwrap();
-        assert_eq!(
-            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
-            0o600
-        );
-        let mut read = AgentTokens::default();
-        read.set(TokenUse::Dns, "from the settings");
-        read.read(&path).unwrap();
-        assert_eq!(read.get(TokenUse::Dns), Some(&Secret::new("one")));
-        assert_eq!(read.get(TokenUse::Agent), Some(&Secret::new("two")));
-        assert_eq!(read.get(TokenUse::Default), None);
-        std::fs::write(&path, "{\"wings\": \"x\"}").unwrap();
-        assert!(read.read(&path).is_err());
-    }
 
     #[test]
     fn older_names_are_accepted() {

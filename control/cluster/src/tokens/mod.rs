@@ -3,4 +3,5 @@
 
 pub(crate) mod agent_tokens;
 pub(crate) mod cluster_rules;
+pub(crate) mod replaced;
 pub(crate) mod secret;
