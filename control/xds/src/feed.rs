@@ -32,6 +32,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::build::{self, Backend, ClientKind, Input, Resource};
+use crate::host_names::HostNames;
 use crate::ignored::{IgnoredRules, IgnoredRulesGuard};
 use crate::message::Cluster as ClusterMessage;
 use crate::remote::{Expiry, RemoteKey, Triggers};
@@ -163,6 +164,9 @@ pub(crate) struct FeedResources {
     pub(crate) endpoints: Vec<Arc<Resource>>,
     /// Whether any instance of a target is registered.
     pub(crate) is_known: bool,
+    /// Whether instances are missing only until their host names are resolved.
+    pub(crate) awaits_names: bool,
+    host_names: HostNames,
     backends: BTreeMap<String, Vec<Backend>>,
     shares: Shares,
     expiry: Option<Expiry>,
@@ -207,6 +211,7 @@ struct ChainInstances {
     capacities: BTreeMap<String, Capacity>,
     /// Whether any instance is registered.
     is_known: bool,
+    host_names: HostNames,
     /// The changes of remote instances.
     triggers: Triggers,
     /// The remote targets that the client cannot have, each with the reason.
@@ -296,10 +301,12 @@ impl Feed {
             backends,
             capacities,
             is_known,
+            host_names,
             mut triggers,
             unavailable,
         } = self.instances(source, registry, &chain, before)?;
         ignored.extend(unavailable);
+        let awaits_names = host_names.follow(&mut triggers);
 
         // Calls return to a recovered target in steps, each of which needs new resources.
         let shares = before
@@ -330,6 +337,8 @@ impl Feed {
             clusters: resources.clusters,
             endpoints: resources.endpoints.into_iter().map(Arc::new).collect(),
             is_known,
+            awaits_names,
+            host_names,
             chain,
             backends,
             shares,
@@ -387,7 +396,10 @@ impl Feed {
                 }
             }
 
-            let mut found = self.target_instances(registry, copy.as_ref(), target, source)?;
+            let known_names = before.map(|before| &before.host_names);
+            let resolve = |address: &Text| all.host_names.address(address, known_names);
+            let mut found =
+                self.target_instances(registry, copy.as_ref(), target, source, resolve)?;
             all.is_known |= !found.listed.is_empty();
 
             // Instances that clients keep after a mass removal count as healthy.
@@ -412,6 +424,7 @@ impl Feed {
         copy: Option<&CopyView>,
         target: &Target,
         source: &FeedSource<'_>,
+        mut resolve: impl FnMut(&Text) -> Option<IpAddr>,
     ) -> Result<TargetInstances, String> {
         // A copy brings its own registry, and the permissions that apply to it.
         let (registry, access) = copy.map_or((registry, source.access), |copy| {
@@ -445,7 +458,8 @@ impl Feed {
             let (node, instance) = translated
                 .as_ref()
                 .map_or((node, instance), |(node, instance)| (node, instance));
-            let Some((address, port)) = socket(node, instance, self.key.called().1) else {
+            let port = instance.port_of(self.key.called().1);
+            let Some((address, port)) = resolve(address_of(node, instance)).zip(port) else {
                 continue;
             };
 
@@ -568,15 +582,13 @@ struct Removals {
     confirmed: HashSet<String>,
 }
 
-/// The address of an instance, and its port of this name; none without an IP address, which both
-/// gRPC and Envoy need.
-fn socket(node: &Node, instance: &Instance, port_name: Option<&str>) -> Option<(IpAddr, u16)> {
-    let address = if instance.address.is_empty() {
+/// The address of an instance, or else of its node.
+fn address_of<'a>(node: &'a Node, instance: &'a Instance) -> &'a Text {
+    if instance.address.is_empty() {
         &node.address
     } else {
         &instance.address
-    };
-    Some((address.parse().ok()?, instance.port_of(port_name)?))
+    }
 }
 
 /// The zone of an instance, or else of its node; empty if neither has one.

@@ -28,6 +28,7 @@
 mod build;
 mod client;
 mod feed;
+mod host_names;
 mod ignored;
 mod message;
 mod proxy;

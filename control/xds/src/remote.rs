@@ -65,6 +65,10 @@ impl Triggers {
         self.0.push(Box::pin(tokio::time::sleep(time)));
     }
 
+    pub(crate) fn when(&mut self, event: impl Future<Output = ()> + Send + 'static) {
+        self.0.push(Box::pin(event));
+    }
+
     /// Reads the copy of a target, and adds its next change. `None` while it has no content.
     ///
     /// # Errors

@@ -84,6 +84,11 @@ pub(crate) fn view(
         }
         wanted.add_all(Kind::Cluster, &built.encoded);
 
+        // A new client would fail its first calls, or drop the endpoints from its last server.
+        if built.awaits_names && !known.contains(*service) {
+            continue;
+        }
+
         // A client whose endpoints come from another cluster id may have outlived a loss of the
         // registry's data. It gets no routes or endpoints, and so keeps its own, until the service
         // has had an instance here.
