@@ -189,8 +189,7 @@ fn a_script_runs_only_where_the_node_allows_its_source() {
         output("own").is_some_and(|it| it.contains("own script"))
     });
     let mark = dir.path().join("mark");
-    let foreign =
-        json!({"ID": "foreign", "Name": "foreign", "Args": ["touch", mark], "Interval": "1s"});
+    let foreign = json!({"ID": "foreign", "Name": "foreign", "Args": ["touch", mark], "Interval": "1s", "Status": "passing"});
     one.put(
         "/v1/agent/check/register?node=two",
         foreign.to_string().as_bytes(),
@@ -199,5 +198,7 @@ fn a_script_runs_only_where_the_node_allows_its_source() {
         assert!(!mark.exists(), "the script ran");
         output("foreign").is_some_and(|it| it.contains("Not run: node two"))
     });
+    let critical = one.http.get("/v1/health/state/critical").ok().json();
+    assert_eq!(critical[0]["CheckID"], "foreign", "{critical}");
     assert!(!mark.exists(), "the script ran");
 }

@@ -36,6 +36,9 @@ use super::probing::{ProbeTask, VERDICTS_MAX};
 use super::reap::Reap;
 use super::script_run::Script;
 
+/// How long a script check that may not run keeps its status. A reload replaces the allowed scripts
+/// before the registry has their new definitions.
+const REFUSAL_DELAY: Duration = Duration::from_secs(5);
 /// How often a server looks whether it must take over the checks of one that is cut off.
 const CUT_OFF_LOOK: Duration = Duration::from_secs(2);
 
@@ -80,6 +83,7 @@ pub fn watch_with(
             seen: Arc::default(),
             owners: owners(&cluster),
             runners: HashMap::new(),
+            refused_scripts: HashMap::new(),
             reaps: HashMap::new(),
             aliases: HashSet::new(),
             context,
@@ -174,6 +178,8 @@ struct Watcher {
     owners: Owners,
     /// Dropping a guard stops the probe.
     runners: HashMap<Key, DropGuard>,
+    /// The scripts that may not run. Dropping a guard keeps its check from failing for that.
+    refused_scripts: HashMap<Key, DropGuard>,
     reaps: HashMap<Key, Reap>,
     /// The alias checks.
     aliases: HashSet<Key>,
@@ -250,9 +256,13 @@ impl Watcher {
                 continue;
             };
             let key = key_of(check);
-            if !self.runs_here(&key) || !self.checks.shared.scripts.allows(check) {
+            if !self.runs_here(&key) {
                 self.aliases.remove(&key);
                 self.runners.remove(&key);
+                self.refused_scripts.remove(&key);
+            } else if !self.checks.shared.scripts.allows(check) {
+                self.runners.remove(&key);
+                self.refuse_script(key, check, stop);
             } else if !self.runners.contains_key(&key) && !self.aliases.contains(&key) {
                 self.take_over(key, check, stop);
             }
@@ -290,35 +300,42 @@ impl Watcher {
                 self.aliases.insert(key);
             }
             Probe::Script { .. } if !self.checks.shared.scripts.allows(check) => {
-                self.refuse_script(check);
+                self.refuse_script(key, check, stop);
             }
             _ => self.run(key, check, definition.clone(), stop),
         }
     }
 
-    /// Says in the output of a script check why it does not run. It keeps its status.
-    fn refuse_script(&self, check: &Check) {
+    /// Makes a script check critical that may not run, because nothing else would ever fail it.
+    fn refuse_script(&mut self, key: Key, check: &Check, stop: &CancellationToken) {
         let cluster = self.checks.shared.cluster.clone();
         let runner = &cluster.local_member().name;
-        warn!(
-            node = %check.node,
-            check = %check.id,
-            "script check not allowed by this node; it keeps its status"
-        );
-
         let output = format!(
             "Not run: node {runner} runs only the scripts of its own configuration files; \
              enable_script_checks = true allows others"
         );
-        if *check.output == *output {
+        let is_written = check.status == CheckStatus::Critical && *check.output == *output;
+        if is_written || self.refused_scripts.contains_key(&key) {
             return;
         }
 
-        let command =
-            Finding::of_probe(check.status, output.into(), Cause::Other).update(key_of(check));
-        let write = async move { report(cluster.propose(command).await.map(|_| ())) };
+        let end = stop.child_token();
+        self.refused_scripts
+            .insert(key.clone(), end.clone().drop_guard());
+        let finding = Finding::of_probe(CheckStatus::Critical, output.into(), Cause::Other);
+        let write = async move {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+            warn!(node = %key.0, check = %key.1, "script check not allowed by this node; it fails");
+            let command = finding.update(key);
+            while let Err(error) = cluster.propose(command.clone()).await {
+                report(Err(error));
+                tokio::time::sleep(REFUSAL_DELAY).await;
+            }
+        };
         let tasks = self.checks.shared.cluster.tasks();
-        tasks.job("refusal of a script", write);
+        tasks.job("refusal of a script", async {
+            end.run_until_cancelled_owned(write).await;
+        });
     }
 
     fn run(
@@ -359,6 +376,7 @@ impl Watcher {
         cluster
             .tasks()
             .restarting("health check", move || probing.clone().run());
+        self.refused_scripts.remove(&key);
         self.runners.insert(key, end.drop_guard());
     }
 
@@ -366,6 +384,7 @@ impl Watcher {
         let key = key_of(check);
         self.aliases.remove(&key);
         self.runners.remove(&key);
+        self.refused_scripts.remove(&key);
         self.reaps.remove(&key);
         self.checks.bind(&key, None);
         let mut state = self.checks.shared.state.lock();
