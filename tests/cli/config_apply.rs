@@ -117,29 +117,55 @@ fn files_as_people_save_them_are_applied_once_and_exported_again() {
 }
 
 #[test]
-fn a_mistyped_protocol_is_named() {
+fn a_mistyped_protocol_mode_or_duration_is_refused_and_a_stored_one_is_named() {
     let node = Node::dev();
-    let rules = Rules::of(&[defaults("web", "htp"), defaults("api", "HTTP")]);
-    rules.save(
-        "all.hcl",
-        r#"kind = "proxy-defaults"
-        name = "global"
-        config { protocol = "https" }"#,
-    );
+    let with = |kind, name, field: &str, value| json!({"Kind": kind, "Name": name, field: value});
+    let of_web = |field, value| with("service-defaults", "web", field, value);
+    for (entry, mistake) in [
+        (defaults("web", "htp"), "the protocol \"htp\""),
+        (of_web("Mode", json!("transparant")), "the mode"),
+        (of_web("MutualTLSMode", json!("Permissive")), "TLS mode"),
+        (
+            of_web("MeshGateway", json!({"Mode": "far"})),
+            "gateway mode",
+        ),
+        (
+            with(
+                "proxy-defaults",
+                "global",
+                "Config",
+                json!({"protocol": "https"}),
+            ),
+            "the protocol \"https\"",
+        ),
+        (
+            with("service-resolver", "web", "ConnectTimeout", json!(15)),
+            "ConnectTimeout is 15 nanoseconds",
+        ),
+    ] {
+        let rules = Rules::of(&[entry, defaults("api", "HTTP")]);
+        rules.check(&node, "apply", 2, mistake);
+        let file = rules.0.path().join("0.json");
+        let written = run(&node, &format!("config write {}", file.display()));
+        assert!(
+            written.code == 2 && written.stderr.contains(mistake),
+            "{written:?}"
+        );
+    }
+    let stored = node.http.get("/v1/config/service-defaults").ok().json();
+    assert_eq!(stored, json!([]));
 
-    let printed = rules.check(&node, "apply", 0, "0.json: the protocol \"htp\"");
+    // Consul's API and command store any protocol.
+    let rules = Rules::of(&[defaults("web", "htp")]);
+    let file = rules.0.path().join("0.json");
+    let written = run(&node, &format!("consul config write {}", file.display()));
     assert!(
-        printed.contains("all.hcl: the protocol \"https\""),
-        "{printed}"
+        written.code == 0 && written.stderr.contains("warning"),
+        "{written:?}"
     );
-    assert_eq!(printed.matches("warning").count(), 2, "{printed}");
-
-    rules.check(&node, "apply -dry-run", 0, "the protocol \"htp\"");
+    Rules::of(&[defaults("api", "HTTP")]).check(&node, "apply", 0, "1 to create");
     let status = run(&node, "status -o wide").stdout;
-    assert!(
-        status.contains("service-defaults/web") && status.contains("the protocol \"https\""),
-        "{status}"
-    );
+    assert!(status.contains("the protocol \"htp\""), "{status}");
     assert!(!status.contains("service-defaults/api"), "{status}");
 
     let entry = json!({"Kind": "service-defaults", "Name": "web",
@@ -152,6 +178,17 @@ fn a_mistyped_protocol_is_named() {
     );
     let warning = "warning: config_entries.bootstrap[0]: the protocol \"tpc\"";
     assert!(validated.stdout.contains(warning), "{}", validated.stdout);
+}
+
+#[test]
+fn one_oversized_entry_stops_all() {
+    let node = Node::dev();
+    let config = json!({"text": "x".repeat(600 << 10)});
+    let large = json!({"Kind": "proxy-defaults", "Name": "global", "Config": config});
+    let rules = Rules::of(&[defaults("api", "http"), large]);
+    rules.check(&node, "apply", 2, "nothing was written");
+    let stored = node.http.get("/v1/config/service-defaults").ok().json();
+    assert_eq!(stored, json!([]));
 }
 
 #[test]

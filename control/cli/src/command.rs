@@ -162,7 +162,7 @@ pub(crate) fn run(
             Command::Completion(completion) => {
                 completion::run(completion, definition, exit_codes).await
             }
-            Command::Config(config) => config_entry::run(config).await,
+            Command::Config(config) => config_entry::run(config, exit_codes).await,
             Command::Connect(connect) => connect::run(connect).await,
             Command::Debug(debug) => debug::run(debug).await,
             Command::Doctor(doctor) => doctor::run(*doctor).await,

@@ -9,14 +9,14 @@
 //! | the HTTP API | [`target`], [`responses`], [`watch`], [`exec`], [`event_filter`] |
 //! | other programs | [`consul`], [`consul_client`], [`dns_probe`], [`envoy`], [`grpc_rules`], [`kubernetes`] |
 //! | this host | [`child_process`], [`commit`], [`gossip_key`], [`private_files`], [`tls`] |
-//! | people | [`text`], [`entry_protocols`] |
+//! | people | [`text`], [`entry_choices`] |
 
 pub mod child_process;
 pub mod commit;
 pub mod consul;
 pub mod consul_client;
 pub mod dns_probe;
-pub mod entry_protocols;
+pub mod entry_choices;
 pub mod envoy;
 pub mod event_filter;
 pub mod exec;

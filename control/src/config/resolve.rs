@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use callboard_cluster::join_command::command_line;
-use callboard_common::entry_protocols::unknown_protocols;
+use callboard_common::entry_choices::unknown_choices;
 use callboard_proto::api::session::{TTL_MAX, TTL_MIN};
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::definition::OUTPUT_MAX;
@@ -373,7 +373,7 @@ fn entries(
         let entry = ConfigEntry::parse(value.to_string().as_bytes());
         let entry = entry.map_err(|error| invalid(&key, error.to_string()))?;
 
-        let unknown = unknown_protocols(&entry).into_iter();
+        let unknown = unknown_choices(&entry).into_iter();
         warnings.extend(unknown.map(|sentence| format!("{key}: {sentence}")));
         entries.push(entry);
     }

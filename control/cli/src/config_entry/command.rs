@@ -10,7 +10,7 @@ use super::export::Export;
 use super::requests::{self, entry_path};
 use crate::client::{ClientFlags, Target};
 use crate::definition_file;
-use crate::error::{CommandResult, Failure};
+use crate::error::{CommandResult, ExitCodes, Failure};
 use crate::flags::ListFlag;
 use crate::history::{History, Listing, Purging, Span};
 use crate::output::{print_json, print_line};
@@ -149,10 +149,10 @@ struct Delete {
 }
 
 /// Runs a subcommand of `config`.
-pub(crate) async fn run(config: Config) -> CommandResult {
+pub(crate) async fn run(config: Config, exit_codes: ExitCodes) -> CommandResult {
     match config.command {
         ConfigCommand::Read(one) => read(one).await,
-        ConfigCommand::Write(write) => put(write).await,
+        ConfigCommand::Write(write) => put(write, exit_codes).await,
         ConfigCommand::Apply(apply) => apply.run().await,
         ConfigCommand::Export(export) => export.run().await,
         ConfigCommand::List(list) => names(list).await,
@@ -190,12 +190,11 @@ async fn read(one: One) -> CommandResult {
     Ok(0)
 }
 
-/// Reads an entry from a file, with its kind and name.
-fn entry(path: &str) -> Result<(Value, String, String), Failure> {
-    let value = loose::entry(definition_file::read(
-        path,
-        "Failed to decode config entry input",
-    )?);
+const UNDECODABLE: &str = "Failed to decode config entry input";
+
+/// The entry in the contents of a file, with its kind and name.
+fn entry(contents: Value) -> Result<(Value, String, String), Failure> {
+    let value = loose::entry(contents);
     let Some(kind) = definition_file::field(&value, "kind").map(str::to_owned) else {
         return Err(Failure::usage(
             "Failed to decode config entry input: payload does not contain a kind/Kind key at the \
@@ -211,11 +210,15 @@ fn entry(path: &str) -> Result<(Value, String, String), Failure> {
     Ok((value, kind, name))
 }
 
-async fn put(write: Write) -> CommandResult {
+async fn put(write: Write, exit_codes: ExitCodes) -> CommandResult {
     if write.modify_index > 0 && !write.cas {
         return Err(Failure::usage("Cannot specify -modify-index without -cas"));
     }
-    let (value, kind, name) = entry(&write.file)?;
+    // A script for Consul may rely on its command, which writes any protocol.
+    let (value, kind, name) = entry(match exit_codes {
+        ExitCodes::Consul => definition_file::read(&write.file, UNDECODABLE)?,
+        ExitCodes::Own => definition_file::read_strictly(&write.file, UNDECODABLE)?,
+    })?;
     let cas = write.cas.then_some(write.modify_index);
     let api = write.client.api()?;
     requests::write(&api, &kind, &name, &value, cas).await?;
@@ -246,7 +249,10 @@ async fn names(list: List) -> CommandResult {
 /// Deletes the entry that the flags name, or that a file describes.
 async fn remove(delete: Delete) -> CommandResult {
     let (kind, name) = match (&delete.filename, &delete.kind, &delete.name) {
-        (Some(path), None, None) => entry(path).map(|(_, kind, name)| (kind, name))?,
+        (Some(path), None, None) => {
+            let (_, kind, name) = entry(definition_file::read(path, UNDECODABLE)?)?;
+            (kind, name)
+        }
         (None, Some(kind), Some(name)) => (kind.clone(), name.clone()),
         _ => {
             return Err(Failure::usage(

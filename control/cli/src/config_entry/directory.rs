@@ -110,8 +110,9 @@ impl Directory {
         }
 
         for value in parse(&file_text(path).map_err(|failure| failure.line())?)? {
-            for warning in definition_file::warnings(&value) {
-                print_note(format!("warning: {path}: {warning}"));
+            let mistakes = definition_file::mistakes(&value);
+            if !mistakes.is_empty() {
+                return Err(mistakes.join("; "));
             }
             let entry =
                 ConfigEntry::parse(value.to_string().as_bytes()).map_err(|error| match error {

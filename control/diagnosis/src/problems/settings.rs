@@ -1,7 +1,7 @@
-//! Judges settings that are accepted, but do not do what their author has meant: protocols in
-//! config entries.
+//! Judges settings that are accepted, but do not do what their author has meant: protocols and
+//! modes in config entries.
 
-use callboard_common::entry_protocols::{KINDS, unknown_protocols};
+use callboard_common::entry_choices::{KINDS, unknown_choices};
 use callboard_common::target::Target;
 use callboard_proto::config_entry::ConfigEntry;
 
@@ -35,7 +35,7 @@ pub(super) fn judge(report: &mut Report, entries: &[ReadResult<Vec<ConfigEntry>>
 fn judge_entry(report: &mut Report, entry: &ConfigEntry) {
     let kind = entry.kind();
     let name = entry.name();
-    for text in unknown_protocols(entry) {
+    for text in unknown_choices(entry) {
         let remedy = format!("correct it: callboard config read -kind {kind} -name {name}");
         let problem = report.add(WARNING, format!("{kind}/{name}"), text, remedy);
         if matches!(entry, ConfigEntry::Defaults(_)) {
