@@ -1,15 +1,15 @@
 //! Reads the input of a command: arguments, files and standard input. The size is bounded.
 
+use std::io::{BufRead, BufReader, Read as _};
+
 use callboard_proto::encoding::decode;
 use callboard_proto::hcl::{CONTAINERS_MAX, check_json_size};
 use serde_json::Value;
 
 use crate::error::{Failure, Kind};
 
-/// The maximum size of the input, in bytes.
+/// The maximum size of the input, in bytes. In a document of rows, it applies to each value.
 const INPUT_MAX: u64 = 64 << 20;
-/// The maximum number of rows in a document.
-const ROWS_MAX: usize = 1_000_000;
 
 /// Resolves an argument: `@FILE` reads the file, `-` reads standard input, and anything else is
 /// literal.
@@ -51,10 +51,41 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
     serde_json::from_str(text).map_err(|error| Failure::caused_by(Kind::Usage, doing, &error))
 }
 
-/// Refuses a JSON document that would take too much memory to parse: one with too many rows, or
-/// with too many values in one row. The rows are the elements that lie within `depth` lists and
-/// objects.
-pub fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
+/// Reads a JSON document of rows from a file, or from standard input for `-`. The rows are the
+/// elements that lie within `depth` lists and objects.
+///
+/// An export is as long as its registry, so only the size of a row is limited.
+pub fn document_text(path: &str, depth: usize) -> Result<String, Failure> {
+    let bytes = if path == "-" {
+        read_document("standard input", std::io::stdin().lock())?
+    } else {
+        let file = std::fs::File::open(path)
+            .map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {path}"), &error))?;
+        read_document(path, BufReader::new(file))?
+    };
+    let text = text(path, bytes)?;
+    check_rows(&text, depth)?;
+    Ok(text)
+}
+
+/// Reads from comma to comma, so that an endless input that is no document is refused.
+fn read_document(what: &str, mut from: impl BufRead) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    loop {
+        let read = (&mut from).take(INPUT_MAX + 1).read_until(b',', &mut bytes);
+        let length = read
+            .map_err(|error| Failure::caused_by(Kind::Failed, format!("reading {what}"), &error))?;
+        if length == 0 {
+            return Ok(bytes);
+        }
+        if length as u64 > INPUT_MAX {
+            return Err(too_long(&format!("a value in {what}")));
+        }
+    }
+}
+
+/// Refuses a JSON document with a row that would take too much memory to parse.
+fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
     let check = |row: &str| {
         // A short row cannot hold too many lists and objects, so it needs no scan.
         if row.len() > CONTAINERS_MAX {
@@ -67,7 +98,6 @@ pub fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
 
     // Only the structure is scanned: a comma at `depth`, outside a string, ends a row.
     let mut level = 0_usize;
-    let mut rows = 1;
     let mut start = 0;
     let mut is_quoted = false;
     let mut bytes = text.bytes().enumerate();
@@ -80,13 +110,7 @@ pub fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
             b']' | b'}' => level = level.saturating_sub(1),
             b',' if level == depth => {
                 check(&text[start..at])?;
-                rows += 1;
                 start = at;
-                if rows > ROWS_MAX {
-                    return Err(Failure::usage(format!(
-                        "the document has too many rows; at most {ROWS_MAX} are accepted"
-                    )));
-                }
             }
             _ => {}
         }

@@ -157,6 +157,11 @@ pub type Refused = BTreeMap<RowId, String>;
 pub(crate) struct Packed(Arc<str>);
 
 impl Packed {
+    /// The length of the JSON, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn unpack(&self) -> Value {
         serde_json::from_str(&self.0).expect("the text was written from a parsed value")
     }

@@ -12,11 +12,14 @@ use crate::access::{AccessReader, Rights, match_tokens, rights};
 use crate::document::{Change, Refused, RegistryContents, Row, RowId, RowKind, comparable};
 use crate::error::Error;
 use crate::json::{pruned, text, without};
-use crate::keys::{KEYS_PER_PIECE, Keys, Values};
+use crate::keys::{KEYS_PER_PIECE, KeyValue, Keys, Values};
 use crate::ledger::{ABSENT, Entry, Ledger, Part};
 use crate::remote::Remote;
 use crate::write::Writer;
 use crate::{defaults, hosts, read, row};
+
+/// The largest row other than a key that a registry takes, as JSON, in bytes.
+const ROW_MAX: usize = 512 << 10;
 
 /// What is imported.
 #[derive(Debug)]
@@ -42,6 +45,13 @@ impl SourceKeys {
                 .iter()
                 .map(|(name, value)| (name, value.mark()))
                 .collect(),
+        }
+    }
+
+    fn size(&self, name: &str) -> usize {
+        match self {
+            SourceKeys::Cluster(_, keys) => keys.size(name),
+            SourceKeys::Document(values) => values.get(name).map_or(0, KeyValue::size),
         }
     }
 
@@ -214,6 +224,22 @@ impl<'a> Import<'a> {
     #[must_use]
     pub fn due(&self) -> usize {
         self.objects_due.len() + self.keys_due.len()
+    }
+
+    /// The keys to write, each with the size of its value in bytes.
+    #[must_use]
+    pub fn key_sizes(&self) -> Vec<(&str, usize)> {
+        let names = self.keys_due.iter().map(String::as_str);
+        names
+            .map(|name| (name, self.source_keys.size(name)))
+            .collect()
+    }
+
+    /// A row to write, other than a key, that fits into no request.
+    #[must_use]
+    pub fn oversized(&self) -> Option<RowId> {
+        let mut rows = self.objects_due.iter().map(|(_, row)| row);
+        rows.find(|row| row.value.size() > ROW_MAX).map(Row::id)
     }
 
     /// The number of things that the source has and that cannot be copied.

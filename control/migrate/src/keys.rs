@@ -40,6 +40,11 @@ impl KeyValue {
         digest(&[&self.flags.to_le_bytes(), self.value.as_bytes()])
     }
 
+    /// The size of the decoded value, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.value.trim_end_matches('=').len() * 3 / 4
+    }
+
     /// The operation `set`, `lock` or `unlock`.
     pub(crate) fn operation(&self, verb: &str, key: &str, session: &str) -> Value {
         json!({
@@ -60,6 +65,8 @@ pub(crate) type Values = BTreeMap<String, KeyValue>;
 #[derive(Debug)]
 struct KeyState {
     mark: u64,
+    /// The size of the value, in bytes.
+    size: usize,
     index: u64,
     session: Option<Box<str>>,
 }
@@ -84,6 +91,11 @@ impl Keys {
     /// The digest of a key; 0 if it is absent.
     pub(crate) fn mark(&self, key: &str) -> u64 {
         self.states.get(key).map_or(0, |state| state.mark)
+    }
+
+    /// The size of a value, in bytes.
+    pub(crate) fn size(&self, key: &str) -> usize {
+        self.states.get(key).map_or(0, |state| state.size)
     }
 
     pub(crate) fn holder(&self, key: &str) -> Option<&str> {
@@ -221,6 +233,7 @@ impl Keys {
                 };
                 let state = KeyState {
                     mark: value.mark(),
+                    size: value.size(),
                     index: row.modify_index.0,
                     session: Some(Box::<str>::from(&*row.session)).filter(|id| !id.is_empty()),
                 };

@@ -1,15 +1,15 @@
 //! `import` and `export`: copy a registry, from Consul or between Callboard clusters.
 //!
-//! An import shows the differences before it writes anything. It copies every row that it can,
-//! compares again, and lists those that did not arrive as they are. Running it again changes
-//! nothing.
+//! An import shows the differences before it writes anything. It writes nothing if a row is too large
+//! or a key is refused. Otherwise it copies every row that it can, compares again, and lists those
+//! that did not arrive as they are. Running it again changes nothing.
 
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use callboard_cli::{
-    ClientFlags, CommandResult, Failure, Kind, Progress, SourceFlags, Unit, check_rows, file_text,
-    print_line, print_note,
+    ClientFlags, CommandResult, Failure, Kind, Progress, SourceFlags, Unit, check_writable,
+    document_text, print_line, print_note,
 };
 use callboard_common::private_files;
 use callboard_migrate::{Change, RegistryContents, RowId, RowKind, Source};
@@ -66,8 +66,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
                     "{path} is not a document written by `export`: {error}"
                 ))
             };
-            let text = file_text(path)?;
-            check_rows(&text, 2)?;
+            let text = document_text(path, 2)?;
             Source::Document(RegistryContents::parse(&text).map_err(wrong)?)
         }
     };
@@ -93,9 +92,16 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         print_note(format!("not imported: {omission}"));
     }
 
+    if let Some(row) = plan.oversized() {
+        return Err(Failure::usage(format!(
+            "{row} is too large for a request; nothing was written"
+        )));
+    }
+
     if import.dry_run {
         print_note(format!("dry run: {} rows would be written", plan.due()));
     } else {
+        check_writable(&api, plan.key_sizes()).await?;
         let mut progress = Progress::new("writing", Some(plan.due() as u64), Unit::Items);
         let written = Box::pin(plan.write(|count| progress.add(count as u64))).await;
         progress.end();

@@ -72,7 +72,7 @@ fn a_file_of_many_small_values_is_refused_by_name() {
         "kv import",
         "a.json",
         &filled("[", r#"{"key":""},"#, r#"{"key":""}]"#, 64),
-        "too many rows",
+        "Missing key name",
     );
 }
 

@@ -3,12 +3,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
 
-use super::keys::{tree, value, without_leading_slash};
-use crate::client::{ClientFlags, Target};
+use super::keys::{fits_path, tree, value, without_leading_slash};
+use super::writable::check_writable;
+use crate::client::{Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
-use crate::input::{argument_text, check_rows};
+use crate::input::document_text;
 use crate::output::{pretty, print_line};
 
 /// Print keys as JSON
@@ -36,13 +39,21 @@ pub(crate) struct Import {
 /// A key in the document.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exported {
-    #[serde(alias = "Key")]
+    #[serde(alias = "Key", deserialize_with = "key_name")]
     pub(super) key: String,
     #[serde(default, alias = "Flags")]
     pub(super) flags: u64,
     /// Null for an empty value, in a response of the HTTP API.
     #[serde(default, alias = "Value")]
     value: Option<String>,
+}
+
+fn key_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let key = String::deserialize(deserializer)?;
+    if key.is_empty() {
+        return Err(D::Error::custom("Missing key name"));
+    }
+    Ok(key)
 }
 
 /// Runs `kv export`.
@@ -77,17 +88,19 @@ fn tabbed(text: &str) -> String {
 /// Runs `kv import`.
 pub(crate) async fn import(import: Import) -> CommandResult {
     let api = import.client.api()?;
-    let rows = read_document(&import.data)?;
+    let mut rows = read_document(&import.data)?;
+    // A key of the document stays as it is: a transaction can write one that begins with a slash.
+    let prefix = without_leading_slash(&import.prefix);
+    for (row, _) in &mut rows {
+        row.key.insert_str(0, prefix);
+    }
+    let sizes = rows.iter().map(|(row, value)| (&*row.key, value.len()));
+    check_writable(&api, sizes.collect()).await?;
+
     let count = rows.len();
-    for (done, (row, value)) in rows.into_iter().enumerate() {
-        let key = format!("{}{}", import.prefix, row.key);
-        let target = Target::of("/v1/kv/", without_leading_slash(&key)).parameter_if(
-            "flags",
-            &row.flags.to_string(),
-            row.flags > 0,
-        );
+    for (done, (Exported { key, flags, .. }, value)) in rows.into_iter().enumerate() {
         let doing = format!("Error! Failed writing data for key {key}");
-        if let Err(mut failure) = api.put(&doing, target, value).await {
+        if let Err(mut failure) = write(&api, &doing, &key, flags, value).await {
             if done > 0 {
                 failure.kind = Kind::Partial;
                 failure.hint = Some(format!(
@@ -96,16 +109,34 @@ pub(crate) async fn import(import: Import) -> CommandResult {
             }
             return Err(failure);
         }
-        print_line(format!("Imported: {}", without_leading_slash(&key)))?;
+        print_line(format!("Imported: {key}"))?;
     }
     Ok(0)
+}
+
+async fn write(
+    api: &Api,
+    doing: &str,
+    key: &str,
+    flags: u64,
+    value: Vec<u8>,
+) -> Result<(), Failure> {
+    if fits_path(key) {
+        let target =
+            Target::of("/v1/kv/", key).parameter_if("flags", &flags.to_string(), flags > 0);
+        return api.put(doing, target, value).await.map(drop);
+    }
+    let value = STANDARD.encode(value);
+    let set = json!([{"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}}]);
+    api.put_json(doing, Target::new("/v1/txn"), &set)
+        .await
+        .map(drop)
 }
 
 /// The keys of a document, each with its decoded value.
 pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Failure> {
     let text = document(word)?;
-    check_rows(&text, 1)?;
-    let rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
+    let mut rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
         let wanted =
             r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
         Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
@@ -114,7 +145,8 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
 
     // All values are decoded before the first key is written.
     let mut values = Vec::with_capacity(rows.len());
-    for row in &rows {
+    for row in &mut rows {
+        let encoded = row.value.take().unwrap_or_default();
         let wrong = |error| {
             Failure::caused_by(
                 Kind::Usage,
@@ -122,23 +154,17 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
                 &error,
             )
         };
-        values.push(
-            callboard_proto::api::kv::decode_base64(row.value.as_deref().unwrap_or_default())
-                .map_err(wrong)?,
-        );
+        values.push(callboard_proto::api::kv::decode_base64(&encoded).map_err(wrong)?);
     }
     Ok(rows.into_iter().zip(values).collect())
 }
 
 /// Reads the document from an argument, a file or standard input.
 fn document(word: &str) -> Result<String, Failure> {
-    let is_text = word.trim_start().starts_with(['[', '{']);
-    let word = if is_text || word == "-" || word.starts_with('@') {
-        word
-    } else {
-        &format!("@{word}")
-    };
-    argument_text(word)
+    if word.trim_start().starts_with(['[', '{']) {
+        return Ok(word.to_owned());
+    }
+    document_text(word.strip_prefix('@').unwrap_or(word), 1)
 }
 
 #[cfg(test)]

@@ -10,6 +10,11 @@ pub(crate) fn without_leading_slash(key: &str) -> &str {
     key.strip_prefix('/').unwrap_or(key)
 }
 
+/// Whether the path of a request can name a key. Only a transaction writes the others.
+pub(super) fn fits_path(key: &str) -> bool {
+    !key.contains(char::is_control)
+}
+
 /// Reads all keys with a prefix.
 pub(crate) async fn tree(api: &Api, prefix: &str) -> Result<Vec<KvShown>, Failure> {
     let target = Target::of("/v1/kv/", prefix).flag("recurse", true);

@@ -9,5 +9,7 @@ mod put;
 mod rename;
 mod tree;
 mod versions;
+mod writable;
 
 pub(crate) use command::{Kv, run};
+pub use writable::check_writable;

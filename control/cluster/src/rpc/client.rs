@@ -41,7 +41,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// After this time without a response, the way to the other node is in doubt.
 const DOUBT_AFTER: Duration = Duration::from_secs(1);
 /// The longest response, in bytes.
-pub(super) const RESPONSE_MAX: usize = 64 << 20;
+pub(super) const RESPONSE_MAX: usize = 256 << 20;
 /// The maximum number of idle connections per address and lane.
 const IDLE_MAX: usize = 8;
 /// How long a checkpoint transfer may stall.
