@@ -99,6 +99,12 @@ impl Gossip {
         }
     }
 
+    /// States how many services and checks of this node the registry refuses.
+    pub async fn state_refused_entries(&self, count: usize) {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        self.announce(|stated| stated.refused_entries = count).await;
+    }
+
     /// Sends the statement of this node to the recipients of [`Self::announce`].
     pub(crate) async fn repeat_statement(&self) {
         // An error means that the node is stopping.

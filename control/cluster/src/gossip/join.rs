@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use super::error::JoinError;
 use super::handle::Gossip;
+use super::name_clash::NameClash;
 use super::push_pull::{ClusterState, DUPLICATE_IDENTITY, Request, Response};
 use super::task::TaskRequest;
 
@@ -49,7 +50,12 @@ impl Gossip {
                 Response::Refused(reason) if reason.starts_with(DUPLICATE_IDENTITY) => {
                     return Err(JoinError::Duplicate { address, reason });
                 }
-                Response::Refused(reason) => return Err(JoinError::Refused { address, reason }),
+                Response::Refused(reason) => {
+                    if let Some(holder) = NameClash::holder_in(&reason) {
+                        self.request(TaskRequest::NameTaken(holder)).await?;
+                    }
+                    return Err(JoinError::Refused { address, reason });
+                }
                 Response::Keys(_) | Response::Received => {
                     return Err(JoinError::Refused {
                         address,

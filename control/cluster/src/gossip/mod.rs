@@ -21,6 +21,7 @@ mod keyring;
 mod keyring_operation;
 mod member_info;
 mod member_list;
+mod name_clash;
 pub(crate) mod obstacle;
 mod options;
 mod outbox;

@@ -11,12 +11,14 @@ use callboard_registry::{NEWEST_COMMANDS, OLDEST_COMMANDS};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+use super::name_clash::NameClash;
+
 /// The first byte of a list of statements: its format.
 const FORMAT: u8 = 1;
 /// The longest statement, in bytes.
 const STATEMENT_MAX: usize = 1024;
 /// At least the encoded length of the fields that a statement may lack.
-const PADDING: usize = 16;
+const PADDING: usize = 32;
 
 /// What a member states about itself. Later releases append fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +55,12 @@ pub struct Statement {
     pub lacks_leader: bool,
     /// A server of another cluster that keeps meeting this server.
     pub foreign_server: Option<ForeignServer>,
-    // The last release sends a list of texts here, so the next field must follow an empty list.
+    /// Always empty. The last release sends and reads a list of texts here.
+    pub reserved: Vec<String>,
+    /// How many of its services and checks the registry refuses.
+    pub refused_entries: u32,
+    /// A host that cannot join under its name: this one, or one that this member keeps refusing.
+    pub name_clash: Option<NameClash>,
 }
 
 impl Statement {
@@ -275,6 +282,7 @@ mod tests {
             0i64,
             "0123abcd",
             (false, false, None::<u8>, Vec::<u8>::new()),
+            (0u32, None::<u8>),
             8u32,
         ))
         .unwrap();

@@ -27,6 +27,7 @@ use super::foca_config::{PeerRng, config};
 use super::foreign::ForeignServers;
 use super::member_info::MemberInfo;
 use super::member_list::{MemberList, MemberStatus};
+use super::name_clash::{NameClash, NameClashes};
 use super::options::GossipOptions;
 use super::outbox::Outbox;
 use super::push_pull::ClusterState;
@@ -79,6 +80,8 @@ pub(super) enum TaskRequest {
     Leave(oneshot::Sender<()>),
     /// Sends the statement of this node to all servers.
     SendStatement,
+    /// Notes that this node was refused, because the member at this address has its name.
+    NameTaken(SocketAddr),
     /// Handles a datagram that has arrived over TCP.
     Datagram(Vec<u8>),
 }
@@ -101,6 +104,7 @@ pub(super) struct GossipTask {
     /// The member whose datagram has just arrived over TCP, and which needs the reply there too.
     reply_over_tcp: Option<SocketAddr>,
     foreign: ForeignServers,
+    name_clashes: NameClashes,
     statements: Statements,
     /// Recipients of this node's statement.
     statement_to: Vec<SocketAddr>,
@@ -151,6 +155,7 @@ impl GossipTask {
             fallback: TcpFallback::default(),
             reply_over_tcp: None,
             foreign: ForeignServers::default(),
+            name_clashes: NameClashes::default(),
             statements,
             statement_to: Vec::new(),
             broadcasts,
@@ -212,9 +217,10 @@ impl GossipTask {
                 },
                 // This tick is not about failures. It feeds the network coordinates, and repeats
                 // what this node says about itself, such as its release, in case that was lost.
-                _ = probing.tick(), if has_others || !self.foreign.is_empty() => {
+                _ = probing.tick(), if has_others || self.has_met_strangers() => {
                     self.measure_round_trip();
                     self.state_findings();
+                    self.state_name_clash();
                     self.repeat_statement();
                 }
                 _ = removal.tick() => self.remove_expired_members(),
@@ -279,6 +285,24 @@ impl GossipTask {
             ..before
         });
         self.send_statement();
+    }
+
+    fn has_met_strangers(&self) -> bool {
+        !self.foreign.is_empty() || !self.name_clashes.is_empty()
+    }
+
+    /// Puts into the statement of this node which host keeps being refused for its name.
+    fn state_name_clash(&mut self) {
+        self.name_clashes.forget(StdInstant::now(), &self.members);
+        let name_clash = self.name_clashes.repeated().cloned();
+        let stated = self.statements.of(self.foca.identity().raft_id);
+        if name_clash != stated.and_then(|stated| stated.name_clash) {
+            self.statements.update(|before| Statement {
+                name_clash,
+                ..before
+            });
+            self.send_statement();
+        }
     }
 
     /// Tells a random member the statement of this node again, because datagrams get lost.
@@ -366,6 +390,15 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => self.send_statement(),
+            TaskRequest::NameTaken(holder) => {
+                let local = self.foca.identity();
+                let clash = NameClash {
+                    name: local.name.clone(),
+                    holder,
+                    refused: local.gossip,
+                };
+                self.name_clashes.record(clash, StdInstant::now());
+            }
             TaskRequest::Datagram(datagram) => self.dispatch(&datagram, Protocol::Tcp),
             TaskRequest::AnnounceLeave(answer) => {
                 // Set first, or this node would refute its own announcement.

@@ -13,7 +13,7 @@ use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
 use super::report::{Report, Server};
 use super::{
-    bridge, calls, clocks, containers, datacenters, edges, enforcement, processes, quorum,
+    bridge, calls, clocks, containers, datacenters, edges, enforcement, processes, quorum, refused,
     releases, services, settings, story, upkeep,
 };
 
@@ -27,7 +27,9 @@ pub fn judge(facts: &Facts) -> Report {
     }
     report.note("the contacted node", &facts.node);
 
-    // These two come first: `upkeep::judge` reads the servers and the leader that they put into the
+    // A refused host has no leader either, and this is the cause.
+    refused::judge(&mut report, facts);
+    // These two come early: `upkeep::judge` reads the servers and the leader that they put into the
     // report.
     members(&mut report, facts);
     quorum::judge(&mut report, facts);

@@ -25,6 +25,7 @@ mod processes;
 mod quorum;
 mod read_quorum;
 mod read_result;
+mod refused;
 mod releases;
 mod report;
 mod services;

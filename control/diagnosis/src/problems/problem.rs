@@ -46,6 +46,10 @@ pub enum Kind {
     UdpClosed,
     /// A member takes part in gossip, but cannot reach the servers.
     CutOff,
+    /// A host cannot join, because a member has its name.
+    NameTaken,
+    /// The registry refuses services or checks of an agent.
+    RegistrationRefused,
     /// A server does not keep up with the leader.
     ServerBehind,
     /// The registry of a server differs from the leader's.
@@ -100,13 +104,15 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 31] = [
+    pub const ALL: [Kind; 33] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::Split,
         Kind::NodeDown,
         Kind::UdpClosed,
         Kind::CutOff,
+        Kind::NameTaken,
+        Kind::RegistrationRefused,
         Kind::ServerBehind,
         Kind::Diverged,
         Kind::Releases,

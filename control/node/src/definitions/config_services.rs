@@ -99,7 +99,7 @@ pub fn lacks_local_state(list: &Path) -> bool {
 /// Why definitions could not be registered.
 #[derive(Debug, thiserror::Error)]
 pub enum DefinitionError {
-    /// A definition was rejected. Those before it are registered.
+    /// A definition was rejected. The others are registered.
     #[error("definition of {id:?}: {source}")]
     Write {
         /// The id of the definition.
@@ -175,7 +175,7 @@ impl ConfigServices {
     /// Registers new and changed definitions, and deregisters those that are gone.
     ///
     /// # Errors
-    /// Names the definition that was rejected. Those before it are registered.
+    /// Names the first definition that was rejected. The others are registered.
     pub async fn apply(&self, rows: Vec<Definition>) -> Result<(), DefinitionError> {
         self.replace(rows, Wait::ForRegistry).await
     }
@@ -214,11 +214,21 @@ impl ConfigServices {
         }
         *owned = old_and_new.clone();
 
+        // One rejected definition must not keep the others out of the catalog.
+        let mut rejected = None;
         for row in &rows {
-            // Writing it again would reset the status of its checks.
-            if !self.local.holds(row.instance.as_ref(), &row.checks) {
-                self.register(row, wait).await?;
+            // Writing it again would reset the status of its checks. But its token may be new.
+            let instance = row.instance.as_ref();
+            if self.local.holds(instance, &row.checks) {
+                let writer = self.local.writer_of_definition(row.token.as_ref());
+                self.local.set_writer(instance, &row.checks, &writer).await;
+            } else if let Err(error) = self.register(row, wait).await {
+                rejected.get_or_insert(error);
             }
+        }
+        // It may have been meant to replace one that would be deregistered below.
+        if let Some(error) = rejected {
+            return Err(error);
         }
         self.deregister_unwanted(&old_and_new, &wanted, wait)
             .await?;

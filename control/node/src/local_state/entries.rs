@@ -61,6 +61,14 @@ impl Entries {
         self.by_key.remove(key).is_some()
     }
 
+    /// Gives a registered entry other permissions. Returns whether they differ.
+    pub(super) fn set_writer(&mut self, key: &Key, writer: &Writer) -> bool {
+        let Some(Entry::Registered(registered)) = self.by_key.get_mut(key) else {
+            return false;
+        };
+        std::mem::replace(&mut registered.writer, writer.clone()) != *writer
+    }
+
     /// A registered service.
     pub(super) fn service(&self, id: &InstanceId) -> Option<&Arc<InstanceRow>> {
         match self.by_key.get(&Key::Service(id.clone()))? {

@@ -448,6 +448,23 @@ impl LocalState {
         instance.is_none_or(has_service) && checks.iter().all(has_check)
     }
 
+    /// Has the entries of a definition that this node [holds](Self::holds) written with these
+    /// permissions from now on.
+    pub async fn set_writer(
+        &self,
+        instance: Option<&Instance>,
+        checks: &[NewCheck],
+        writer: &Writer,
+    ) {
+        let service = instance.map(|instance| Key::Service(instance.id.clone()));
+        let checks = checks.iter().map(|new| Key::Check(new.check.id.clone()));
+        let mut keys: Vec<Key> = service.into_iter().chain(checks).collect();
+        keys.retain(|key| self.shared.entries.lock().set_writer(key, writer));
+        if !keys.is_empty() {
+            self.store(&keys, &[], Space::Spare).await;
+        }
+    }
+
     /// Runs a write of the registry to its end, also if the client is gone, but waits for it only
     /// while there is a leader. Returns `None` when there is none: the write may still take effect,
     /// and `sync` writes nothing before its end is known.

@@ -35,7 +35,7 @@ const COLLECT: Duration = Duration::from_millis(100);
 const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
 /// The first and the longest pause after the leader refused an entry.
 const REFUSED_PAUSE_FIRST: Duration = Duration::from_secs(5);
-const REFUSED_PAUSE_LAST: Duration = Duration::from_secs(600);
+const REFUSED_PAUSE_LAST: Duration = Duration::from_secs(20);
 /// How much later than the leader this node may notice that an instance stayed critical for too
 /// long.
 const REAP_DELAY: Duration = Duration::from_secs(5);
@@ -57,8 +57,16 @@ pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()>
             reaps: HashMap::new(),
         };
 
+        let mut stated_refusals = 0;
         loop {
             let mut pause = sync.round().await;
+            // The catalog lacks these entries, so `status` learns of them by gossip.
+            if sync.refused.len() != stated_refusals {
+                stated_refusals = sync.refused.len();
+                let gossip = local.shared.cluster.gossip();
+                gossip.state_refused_entries(stated_refusals).await;
+            }
+
             // Changes that could not be stored, as on a full disk, are tried again after each
             // round.
             if !local.store_again().await {

@@ -24,6 +24,12 @@ const FORCE: &[Parameter] = &[parameter(
     crate::route::schema::Value::Flag,
 )];
 
+const PRUNE: &[Parameter] = &[parameter(
+    "prune",
+    "Also remove the member from the list of members",
+    crate::route::schema::Value::Flag,
+)];
+
 /// The response of a server that has left without giving up its vote.
 const KEEPS_VOTE: &str = "The server has stopped, but no leader has taken its vote. Keep its data \
                           directory until the other servers have a leader";
@@ -59,7 +65,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "Remove a failed member from the cluster",
         |call| Box::pin(force_leave(call)),
     )
-    .with(&[WAN])
+    .with(&[WAN, PRUNE])
     .of_agent()
     .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
@@ -110,6 +116,14 @@ fn add_announced_tags(tags: &mut Value, api: &Api, info: &MemberInfo) {
     }
     if stated.udp_closed {
         tags["udp_closed"] = json!("1");
+    }
+    if stated.refused_entries > 0 {
+        tags["refused_entries"] = json!(stated.refused_entries.to_string());
+    }
+    if let Some(clash) = stated.name_clash {
+        tags["clash_name"] = json!(clash.name);
+        tags["clash_holder"] = json!(clash.holder);
+        tags["clash_refused"] = json!(clash.refused);
     }
     if stated.clock_ahead_s != 0 {
         tags["clock_ahead"] = json!(stated.clock_ahead_s.to_string());

@@ -8,6 +8,7 @@ use tracing::{info, warn};
 use super::{GossipTask, MergeRefusal};
 use crate::gossip::member_info::MemberInfo;
 use crate::gossip::member_list::MemberRow;
+use crate::gossip::name_clash::NameClash;
 use crate::gossip::push_pull::ClusterState;
 
 impl GossipTask {
@@ -104,10 +105,13 @@ impl GossipTask {
         if let Some(known) = same_name
             .filter(|known| known.raft_id != sender.raft_id && known.gossip != sender.gossip)
         {
-            let reason = format!(
-                "the name {} is already in use by the member at {}",
-                known.name, known.gossip
-            );
+            let clash = NameClash {
+                name: known.name.clone(),
+                holder: known.gossip,
+                refused: sender.gossip,
+            };
+            let reason = clash.reason();
+            self.name_clashes.record(clash, Instant::now());
             return Err(reason.into());
         }
         Ok(())
