@@ -8,6 +8,32 @@ use crate::encoding::Encoded;
 /// The maximum nesting of objects and lists. `serde_json` enforces it.
 pub const DEPTH_MAX: usize = 127;
 
+/// The maximum nesting of free-form JSON that is stored. Responses and exports wrap it in further
+/// levels, and must stay within [`DEPTH_MAX`] to be read again.
+pub const STORED_DEPTH_MAX: usize = 100;
+
+/// Checks that free-form JSON can be read again wherever it is shown. `name` is its field.
+///
+/// # Errors
+/// Names the field and the limit.
+pub fn check_stored(name: &str, value: &Value) -> Result<(), String> {
+    if is_deeper(value, STORED_DEPTH_MAX) {
+        return Err(format!(
+            "{name} is nested deeper than {STORED_DEPTH_MAX} levels"
+        ));
+    }
+    Ok(())
+}
+
+fn is_deeper(value: &Value, levels: usize) -> bool {
+    match value {
+        Value::Array(_) | Value::Object(_) if levels == 0 => true,
+        Value::Array(items) => items.iter().any(|item| is_deeper(item, levels - 1)),
+        Value::Object(fields) => fields.values().any(|field| is_deeper(field, levels - 1)),
+        _ => false,
+    }
+}
+
 /// Why a text is not valid JSON, with line and column. Names the limit if the text is nested too
 /// deeply.
 #[must_use]

@@ -27,6 +27,7 @@ mod nodes;
 mod operators;
 mod page;
 mod resolve;
+mod round_trip;
 mod run;
 mod scheduled_snapshots;
 mod shop;

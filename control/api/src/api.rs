@@ -43,6 +43,7 @@ use crate::response::gzip::GzipCache;
 use crate::response::last_answers::LastResponses;
 use crate::response::long_work::LongWork;
 use crate::response::reply::Failure;
+use crate::response::unread::UnreadBodies;
 
 /// Reloads the configuration; returns why it was rejected.
 pub type Reload =
@@ -123,6 +124,7 @@ pub struct Api {
     /// Held while a sidecar port is chosen.
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
     pub(crate) long_work: LongWork,
+    pub(crate) unread: Arc<UnreadBodies>,
     pub(crate) answers: ResponseCache,
     pub(crate) last_answers: LastResponses,
     pub(crate) feeds: ChangeFeeds,
@@ -142,6 +144,7 @@ impl Api {
     /// Creates the API of a node.
     #[must_use]
     pub fn new(parts: Parts) -> Arc<Api> {
+        let unread = Arc::<UnreadBodies>::default();
         Arc::new_cyclic(|me| Api {
             me: me.clone(),
             releases: Releases::new(parts.cluster.clone()),
@@ -151,7 +154,8 @@ impl Api {
             key_sets: KeySets::default(),
             lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
-            long_work: LongWork::default(),
+            long_work: LongWork::new(unread.clone()),
+            unread,
             answers: ResponseCache::default(),
             last_answers: LastResponses::default(),
             feeds: ChangeFeeds::default(),

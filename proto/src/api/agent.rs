@@ -279,6 +279,9 @@ impl ServiceRequest {
     /// Checks that the proxy settings fit the kind of the instance. Returns them as they are
     /// stored: canonical JSON, or an empty text.
     fn valid_proxy(&self) -> Result<Text, InvalidRequest> {
+        if let Some(given) = &self.proxy {
+            crate::json::check_stored("Proxy", given).map_err(InvalidRequest)?;
+        }
         let proxy = self.read_proxy(Unknown::Ignore)?;
         let owner = Owner {
             kind: &self.kind,

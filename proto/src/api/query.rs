@@ -81,6 +81,11 @@ impl<'a> Params<'a> {
         self.get(name).is_some()
     }
 
+    /// Removes every occurrence of a parameter.
+    pub fn remove(&mut self, name: &str) {
+        self.0.retain(|(key, _)| key != name);
+    }
+
     /// The names of all parameters.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.as_ref())

@@ -149,6 +149,57 @@ fn every_write_refuses_or_names_a_misspelt_field() {
 }
 
 #[test]
+fn only_registrations_and_heartbeats_take_effect_with_an_unknown_parameter() {
+    let (_node, http) = world();
+    let mut tolerant = Vec::new();
+    for (method, path, _) in operations(&http) {
+        if method == "GET" {
+            continue;
+        }
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let reply = send(
+            &http,
+            &method,
+            &format!("{path}{separator}dry-run"),
+            &Value::Null,
+        );
+        if reply.status != 400 || !reply.text().contains("Unknown parameter \"dry-run\"") {
+            assert_eq!(reply.header(IGNORED), Some("?dry-run"), "{method} {path}");
+            tolerant.push(path.replace(ID, ""));
+        }
+    }
+    assert_eq!(
+        tolerant,
+        [
+            "/v1/acl/login",
+            "/v1/agent/check/fail/",
+            "/v1/agent/check/pass/",
+            "/v1/agent/check/register",
+            "/v1/agent/check/update/",
+            "/v1/agent/check/warn/",
+            "/v1/agent/service/register",
+            "/v1/catalog/register",
+            "/v1/coordinate/update",
+            "/v1/session/create",
+            "/v1/session/renew/",
+            "/v1/traffic",
+        ]
+    );
+}
+
+#[test]
+fn a_flag_that_is_false_is_not_set() {
+    let (_node, http) = world();
+    let before = data(&http);
+    for flag in ["recurse=false", "recurse=0"] {
+        let _ = http.delete(&format!("/v1/kv/ke?{flag}")).ok();
+        assert_eq!(data(&http), before);
+    }
+    let _ = http.delete("/v1/kv/ke?recurse=true").ok();
+    assert_eq!(http.get("/v1/kv/kept").status, 404);
+}
+
+#[test]
 fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
     const LOCAL: [&str; 6] = [
         "/v1/agent/",
@@ -245,6 +296,14 @@ fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
                 Value::Null,
                 "prefix",
             ),
+            ("PUT", "/v1/kv/kept?CAS=0", json!("y"), "CAS"),
+            (
+                "DELETE",
+                "/v1/kv/ke?recurse&dry-run",
+                Value::Null,
+                "dry-run",
+            ),
+            ("DELETE", "/v1/kv/kept", json!({"cas": 1}), "cas"),
             (
                 "DELETE",
                 "/v1/kv/?recurse",

@@ -22,6 +22,7 @@ mod recent_changes;
 mod server;
 mod sessions;
 mod snapshots;
+mod stalled_readers;
 mod synonyms;
 mod transactions;
 mod troubleshooting;

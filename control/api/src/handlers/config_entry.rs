@@ -13,6 +13,7 @@ use callboard_proto::api::query::{RELEASES_PARAM, ReadOptions};
 use callboard_proto::config_entry::{ConfigEntry, EntryError, EntryKind, InvalidEntry, chain};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::ConfigEntries;
+use callboard_proto::json::check_stored;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, ConfigRow, Outcome, Registry, Topic};
 use http::StatusCode;
@@ -147,6 +148,7 @@ pub(super) fn set_command(entry: &ConfigEntry, cas: Option<Index>) -> Command {
 
 /// Checks an entry by itself.
 pub(super) fn validate(entry: &ConfigEntry) -> Result<(), String> {
+    check_stored("the entry", &serde_json::json!(entry))?;
     pattern_budget::check_entry(entry)?;
     entry
         .validate()

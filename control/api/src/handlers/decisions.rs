@@ -252,9 +252,6 @@ fn subject(call: &Call<'_>) -> Result<(NodeName, InstanceId), Failure> {
         .transpose();
     let instance =
         instance.map_err(|error| Failure::BadRequest(format!("Invalid instance: {error}")))?;
-    if instance.is_none() {
-        call.refuse_unknown("apply to the whole node")?;
-    }
 
     let node = call
         .api

@@ -186,8 +186,6 @@ fn read_versions(
 
 /// Writes an earlier version of a key or entry again: by default the one before the last change.
 async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
-    // If a misspelt `?version=` were ignored, the request would undo the last change instead.
-    call.refuse_unknown("undo the last change")?;
     kv::exclusive(call, &["recurse", "cas"])?;
     if call.params.has("recurse") {
         return restore_tree(call).await;
@@ -370,8 +368,6 @@ fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
 
 /// Removes old versions from the history: those that `?version=` names, or all.
 async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
-    // If a misspelt `?version=` were ignored, the request would purge every old version.
-    call.refuse_unknown("purge every old version")?;
     kv::exclusive(call, &["recurse", "version"])?;
     let is_prefix = call.params.has("recurse");
     let subject = if is_prefix {

@@ -1,17 +1,19 @@
 //! `/v1/kv/…`: the key-value store.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::query::ReadOptions;
-use callboard_proto::kv::KEY_MAX;
+use callboard_proto::kv::{KEY_MAX, KvEntry};
 use callboard_proto::text::{Text, clip};
 use callboard_registry::{Command, KvCondition, Outcome, Registry, Topic};
 use http::HeaderValue;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use serde::{Serialize, Serializer};
 
 use crate::guard::input::index;
 use crate::query::{Answer, Query, SeeRow};
@@ -164,6 +166,7 @@ impl Tree {
         Query::new(topics, move |registry, access, pretty| {
             tree.answer(registry, access, pretty)
         })
+        .shared()
         .needs(Resource::Key, prefix.clone(), Level::List)
         // As in Consul, a wait for a prefix without keys ends with a change below the part of it
         // that other keys share. Applications rely on it: they wait for a prefix that does
@@ -233,10 +236,7 @@ impl Tree {
             // As in Consul, only the list of all keys may be empty; otherwise the response is 404.
             Show::Keys { .. } if self.prefix.is_empty() && nothing => encode::<[&str]>(&[], pretty),
             _ if nothing => return Answer::Absent,
-            Show::Entries => encode(
-                &entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(),
-                pretty,
-            ),
+            Show::Entries => encode(&entries.map(Shown).collect::<Vec<_>>(), pretty),
             Show::Keys { separator } if separator.is_empty() => encode(
                 &entries.map(|entry| &*entry.key).collect::<Vec<_>>(),
                 pretty,
@@ -247,6 +247,15 @@ impl Tree {
             }
         };
         Answer::Json(body)
+    }
+}
+
+/// A key that is converted only while it is encoded, so that a tree is not in memory twice.
+struct Shown<'a>(&'a Arc<KvEntry>);
+
+impl Serialize for Shown<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        KvShown::of(self.0).serialize(serializer)
     }
 }
 
@@ -323,9 +332,6 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let command = if call.params.has("recurse") {
         call.access()?
             .permit_all_under(Resource::Key, call.rest, Level::Write)?;
-        if call.rest.is_empty() {
-            call.refuse_unknown("delete every key")?;
-        }
         Command::KvDeletePrefix {
             prefix: call.rest.into(),
         }

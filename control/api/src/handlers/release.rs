@@ -130,7 +130,6 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
         action(call).await?
     };
     let id = id(call)?;
-    call.refuse_unknown("change the release in another way")?;
 
     let id = call
         .api

@@ -29,6 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .bridged(Bridged::NewSession)
     .with(&[GIVEN_ID])
     .accepts(maybe::<SessionRequest>())
+    .marked(Mark::Registers)
     .returns(schema_of::<SessionCreated>())
     .needs(Right::Writing(&[Resource::Session])),
     put(

@@ -8,6 +8,7 @@ use callboard_cluster::View;
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::catalog::{NodeService, NodeShown, RegisterRequest};
+use callboard_proto::api::decode::DecodeError;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::meta;
 use callboard_proto::api::txn::{
@@ -18,10 +19,12 @@ use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::kv::KEY_MAX;
 use callboard_proto::text::{Text, clip};
 use callboard_proto::{CheckId, Index, InstanceId, NodeName};
-use callboard_registry::{KvCondition, KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
+use callboard_registry::{
+    KvCondition, KvVerb, Registry, RowVerb, Topic, TxnFault, TxnOp, TxnOutcome, TxnRow,
+};
 use http::{HeaderName, HeaderValue, StatusCode};
 
-use super::catalog::write::{new_check, note_nested, registration, service_request};
+use super::catalog::write::{check_nested, new_check, registration, service_request};
 use crate::request::authorize_write::write_instance;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
@@ -72,6 +75,10 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         }
     }
 
+    // The results of a few operations can be as large as the read of a whole prefix.
+    let size = read_size(&call.api.cluster.registry(), &ops);
+    let _turn = call.api.unread.room_for(size).await;
+
     // If any operation is invalid or not permitted, none runs, and all such faults are reported.
     let outcome = if faults.is_empty() {
         let mut outcome = match &view {
@@ -91,6 +98,20 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     answer(call, shown, view.as_ref())
 }
 
+/// About how many bytes the keys have that the operations read.
+fn read_size(registry: &Registry, ops: &[TxnOp]) -> usize {
+    let sizes = ops.iter().map(|op| match op {
+        TxnOp::Kv(prefix, KvVerb::GetTree) => {
+            registry.rough_size(&Topic::KeyPrefix(prefix.clone()))
+        }
+        TxnOp::Kv(key, KvVerb::Get | KvVerb::GetOrEmpty) => {
+            registry.kv_get(key).map_or(0, |entry| entry.value.len())
+        }
+        _ => 0,
+    });
+    sizes.sum()
+}
+
 /// Reads the operations in the body. An error here fails the whole request.
 async fn decode_requests(call: &mut Call<'_>) -> Result<Vec<TxnOpRequest>, Failure> {
     let max = call.api.limits.load().txn_body_max;
@@ -101,9 +122,10 @@ async fn decode_requests(call: &mut Call<'_>) -> Result<Vec<TxnOpRequest>, Failu
         )),
         failure => failure,
     })?;
-    let requests: Vec<TxnOpRequest> = call.decode(&body).map_err(|error| {
+    let undecodable = |error: DecodeError| {
         Failure::BadRequest(format!("Failed to parse body: {}", error.detail()))
-    })?;
+    };
+    let requests: Vec<TxnOpRequest> = call.decode(&body).map_err(undecodable)?;
 
     let services = requests
         .iter()
@@ -111,9 +133,7 @@ async fn decode_requests(call: &mut Call<'_>) -> Result<Vec<TxnOpRequest>, Failu
     let checks = requests
         .iter()
         .filter_map(|op| Some(&op.check.as_ref()?.check));
-    note_nested(call, services, checks);
-    // A misspelt Key would delete every key, and a misspelt condition would not be checked.
-    call.refuse_unknown_fields("Failed to parse body")?;
+    check_nested(call, services, checks).map_err(undecodable)?;
 
     if requests.len() > OPS_MAX {
         let text = format!(

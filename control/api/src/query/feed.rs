@@ -146,16 +146,22 @@ impl Feed {
         // Read within the lock, so that the states follow one another.
         let registry = registry();
         let age = age_of(query, &registry);
-        let is_large = query.is_large(&registry);
         let encoded = if changes.age == Some(age) {
             None
         } else {
+            // Only a first state is encoded as a whole. A change must not wait for other readers.
+            let is_first = changes.age.is_none();
             let advance = || {
                 let encoded = changes.advance(age, &registry, query, access);
                 changes.note_left_out(access.missing());
                 encoded
             };
-            long_work.run_if(is_large, advance).await
+            if is_first {
+                let size = query.size_if_large(&registry);
+                long_work.encode(size, advance).await
+            } else {
+                long_work.run_if(query.is_large(&registry), advance).await
+            }
         };
         changes.checked.store(registry.index().0, Ordering::Relaxed);
         if let Some(lines) = changes.lines_after(position) {
@@ -163,14 +169,23 @@ impl Feed {
         }
 
         // The reader is new, or its lines have been dropped: it gets the whole response.
-        let whole = long_work.run_if(is_large, || {
+        let is_encoded = encoded.is_some();
+        let line = || {
             let body = encoded.or_else(|| changes.last.clone());
             let body = body.unwrap_or_else(|| whole_answer(query, &registry, access));
             SharedResponse {
                 body: whole_line(age, &body, changes.left_out),
                 left_out: changes.left_out,
             }
-        });
+        };
+        let whole = async {
+            // Rows that are encoded have had their turn, and would wait uncounted.
+            if is_encoded {
+                long_work.run_if(query.is_large(&registry), line).await
+            } else {
+                long_work.encode(query.size_if_large(&registry), line).await
+            }
+        };
         // `last` is set for a query that cannot list its rows. Its response may change while its
         // index stays the same, so the cache, which goes by the index, is not used for it.
         let whole = if changes.last.is_some() {
@@ -252,7 +267,7 @@ impl Changes {
         if !has_last_state {
             // Every row is new, so `set` is the whole response.
             self.restart();
-            return Some([&b"["[..], &set.join(&b","[..]), b"]"].concat().into());
+            return Some(list_of(set));
         }
         if !set.is_empty() || !gone.is_empty() {
             self.push(change_line(age, &set, &gone));
@@ -387,6 +402,21 @@ impl<'a> Difference<'a> {
             row.round == self.round
         });
     }
+}
+
+/// Joins encoded rows to a list. Each is freed as it is copied, because they may be many.
+fn list_of(rows: Vec<Bytes>) -> Bytes {
+    let size: usize = rows.iter().map(|row| row.len() + 1).sum();
+    let mut list = Vec::with_capacity(size + 2);
+    list.push(b'[');
+    for (position, row) in rows.into_iter().enumerate() {
+        if position > 0 {
+            list.push(b',');
+        }
+        list.extend_from_slice(&row);
+    }
+    list.push(b']');
+    list.into()
 }
 
 /// The line with the rows that are new or differ, and the identities of those that are gone.

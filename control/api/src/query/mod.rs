@@ -213,6 +213,12 @@ impl Query {
         }
     }
 
+    /// The expected size of a large response, in bytes.
+    pub(crate) fn size_if_large(&self, registry: &Registry) -> Option<usize> {
+        let sizes = self.topics.iter().map(|topic| registry.rough_size(topic));
+        self.is_large(registry).then(|| sizes.sum())
+    }
+
     pub(crate) fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {
         self.wait_topics
             .as_ref()

@@ -262,8 +262,8 @@ pub(crate) async fn encode(
 ) -> (Answer, Option<MissingPermission>) {
     let encode = || (query.answer)(registry, access, call.pretty());
     let encoded = async {
-        let is_large = query.is_large(registry);
-        call.api.long_work.run_if(is_large, encode).await
+        let size = query.size_if_large(registry);
+        call.api.long_work.encode(size, encode).await
     };
     // The cache goes by the index, but the order for `?near` can change while the index stays.
     if !query.is_shared || call.params.has("near") {

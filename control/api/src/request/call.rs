@@ -80,6 +80,8 @@ pub(crate) struct Call<'a> {
     /// The unknown fields and parameters that were found so far; see
     /// [`crate::serve::unknown_input`].
     pub(crate) unknown: Vec<String>,
+    /// Whether an unknown field fails the request.
+    pub(crate) refuses_unknown: bool,
 }
 
 /// Marks a request that a client agent passed on, with its node.
@@ -118,6 +120,7 @@ impl<'a> Call<'a> {
             wait_limit: None,
             received: Bytes::new(),
             unknown: Vec::new(),
+            refuses_unknown: false,
         }
     }
 

@@ -1,15 +1,18 @@
 //! The body of a response: whole, or streamed in pieces.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use futures_util::{Stream, TryStreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
+
+use crate::response::unread::{HeldBody, UnreadBodies};
 
 /// The maximum number of pieces that wait for the connection.
 const PIECES_MAX: usize = 16;
@@ -19,6 +22,8 @@ const PIECES_MAX: usize = 16;
 pub(crate) enum ResponseBody {
     /// The whole body; empty once it was sent.
     Whole(Bytes),
+    /// A large whole body, as the client reads it.
+    Held(HeldBody),
     /// Pieces, until the sender is dropped. The sender notices a disconnected client when it sends
     /// the next piece.
     Pieces(mpsc::Receiver<Bytes>),
@@ -52,6 +57,26 @@ impl ResponseBody {
         ResponseBody::Download(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync())
     }
 
+    /// The same body, whose large parts count among the `unread` ones until they are sent.
+    pub(crate) fn bounded(self, unread: &Arc<UnreadBodies>) -> ResponseBody {
+        match self {
+            ResponseBody::Whole(body) if UnreadBodies::is_large(&body) => {
+                ResponseBody::Held(unread.hold(body))
+            }
+            ResponseBody::Stream(LineStream(lines)) => {
+                let unread = unread.clone();
+                ResponseBody::download(lines.flat_map(move |line| {
+                    if UnreadBodies::is_large(&line) {
+                        stream::iter(unread.hold(line)).left_stream()
+                    } else {
+                        stream::iter([Ok(line)]).right_stream()
+                    }
+                }))
+            }
+            other => other,
+        }
+    }
+
     /// A streamed body.
     pub(crate) fn pieces() -> (mpsc::Sender<Bytes>, ResponseBody) {
         let (send, receive) = mpsc::channel(PIECES_MAX);
@@ -70,6 +95,9 @@ impl Body for ResponseBody {
         match &mut *self {
             ResponseBody::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             ResponseBody::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            ResponseBody::Held(held) => {
+                Poll::Ready(held.next().map(|piece| piece.map(Frame::data)))
+            }
             ResponseBody::Pieces(pieces) => pieces
                 .poll_recv(context)
                 .map(|piece| piece.map(|piece| Ok(Frame::data(piece)))),
@@ -83,12 +111,13 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(self, ResponseBody::Whole(bytes) if bytes.is_empty())
+        self.size_hint().exact() == Some(0)
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             ResponseBody::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            ResponseBody::Held(held) => SizeHint::with_exact(held.left() as u64),
             ResponseBody::Pieces(_) | ResponseBody::Stream(_) | ResponseBody::Download(_) => {
                 SizeHint::default()
             }

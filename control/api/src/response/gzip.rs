@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue};
 use crate::response::body::ResponseBody;
 use crate::response::byte_cache::{ByteCache, byte_cache, store};
 use crate::response::reply::Response;
+use crate::response::unread::UnreadBodies;
 
 /// The minimum body size for compression, in bytes: a smaller response fits into one packet anyway.
 const BODY_MIN: usize = 1400;
@@ -59,7 +60,11 @@ pub(crate) fn accepts(headers: &HeaderMap) -> bool {
 
 impl GzipCache {
     /// Compresses a response, if it is worth it.
-    pub(crate) async fn compress_response(&self, mut response: Response) -> Response {
+    pub(crate) async fn compress_response(
+        &self,
+        mut response: Response,
+        unread: &UnreadBodies,
+    ) -> Response {
         let ResponseBody::Whole(body) = response.body() else {
             return response;
         };
@@ -78,6 +83,12 @@ impl GzipCache {
         } else {
             Compression::fast()
         };
+
+        // Large bodies would otherwise pile up uncounted while they wait for a processor.
+        let counted = UnreadBodies::is_large(body).then(|| unread.hold(body.clone()));
+        if let Some(counted) = &counted {
+            counted.pin();
+        }
 
         let zipped = match self.compress_cached(body.clone(), level).await {
             Ok(zipped) => zipped,
@@ -159,11 +170,12 @@ mod tests {
     #[tokio::test]
     async fn a_shared_body_is_compressed_once() {
         let zipped = GzipCache::default();
+        let unread = UnreadBodies::default();
         let body = Bytes::from("abc".repeat(1000));
         let mut seen = Vec::new();
         for _ in 0..2 {
             let response = zipped
-                .compress_response(reply::json_bytes(body.clone()))
+                .compress_response(reply::json_bytes(body.clone()), &unread)
                 .await;
             assert_eq!(response.headers()[CONTENT_ENCODING], "gzip");
             let ResponseBody::Whole(small) = response.into_body() else {
@@ -178,14 +190,15 @@ mod tests {
         }
         assert_eq!(seen[0], seen[1]);
         let tiny = zipped
-            .compress_response(reply::json_bytes(Bytes::from_static(b"[]")))
+            .compress_response(reply::json_bytes(Bytes::from_static(b"[]")), &unread)
             .await;
         assert!(!tiny.headers().contains_key(CONTENT_ENCODING));
         for number in 0..1000 {
             let response = zipped
-                .compress_response(reply::json_bytes(Bytes::from(
-                    format!("{number}").repeat(2000),
-                )))
+                .compress_response(
+                    reply::json_bytes(Bytes::from(format!("{number}").repeat(2000))),
+                    &unread,
+                )
                 .await;
             assert!(response.headers().contains_key(CONTENT_ENCODING));
         }

@@ -7,3 +7,4 @@ pub(crate) mod gzip;
 pub(crate) mod last_answers;
 pub(crate) mod long_work;
 pub(crate) mod reply;
+pub(crate) mod unread;

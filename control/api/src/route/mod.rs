@@ -115,6 +115,8 @@ pub(crate) enum Mark {
     FollowsPolicy,
     /// Applications send it every few seconds, so the audit log can leave it out.
     Routine,
+    /// Applications send it to announce themselves, or to create an object of their own.
+    Registers,
     /// Its argument is an accessor id, for which users mistake the secret.
     Accessor,
     /// Its body is a transaction.
@@ -181,6 +183,12 @@ impl Route {
 
     pub(crate) fn is(&self, mark: Mark) -> bool {
         self.marks & (1 << mark as u16) != 0
+    }
+
+    /// Whether a request with an unknown field or parameter is served. An application must stay
+    /// registered also if its client library is newer than this node.
+    pub(crate) fn tolerates_unknown(&self) -> bool {
+        !self.writes() || self.is(Mark::Routine) || self.is(Mark::Registers)
     }
 
     /// Whether a blocking read is also offered as a change stream.

@@ -58,7 +58,7 @@ impl Peer {
 }
 
 /// Responds to an HTTP request, and does what all routes have in common: the audit log, the unread
-/// rest of the body, the configured headers, compression and the metrics.
+/// rest of the body, the configured headers, compression, the bound on unread responses and the metrics.
 pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
     let started = Instant::now();
     let accepts_gzip = crate::response::gzip::accepts(request.headers());
@@ -100,8 +100,9 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
         response.headers_mut().insert(name.clone(), value.clone());
     }
     if accepts_gzip {
-        response = api.zipped.compress_response(response).await;
+        response = api.zipped.compress_response(response, &api.unread).await;
     }
+    let response = response.map(|body| body.bounded(&api.unread));
     api.telemetry
         .record_response(route, writes, started, response)
 }

@@ -63,7 +63,7 @@ const HEADER_LIST_MAX: u32 = 16 * 1024;
 const STREAM_WINDOW: u32 = 64 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
 /// The maximum number of response bytes buffered for a slow HTTP/2 stream.
-const SEND_BUFFER_MAX: usize = 256 * 1024;
+const SEND_BUFFER_MAX: usize = 64 * 1024;
 /// HTTP/2 keepalive: the idle time before a ping, and the time for its response.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);

@@ -51,6 +51,8 @@ pub(crate) async fn run(
         let result = match destination(route, node, scope, call.link) {
             Destination::Here => here(call, of_path, route).await,
             Destination::Bridge => {
+                // Consul would ignore the parameter.
+                call.refuse_undeclared(of_path, route)?;
                 Box::pin(bridge::run(call, of_path, route, target, here_boxed)).await
             }
             Destination::Server => return Box::pin(server_read::read(call, route, target)).await,
@@ -137,7 +139,7 @@ async fn respond(
 ) -> Result<Response, Failure> {
     admit(call, route)?;
     if route.writes() {
-        call.note_undeclared(of_path, route).await?;
+        call.check_undeclared(of_path, route).await?;
     }
 
     match route.handler {

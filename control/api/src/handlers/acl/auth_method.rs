@@ -15,6 +15,7 @@ use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::filter::shapes::{AuthMethods, BindingRules};
+use callboard_proto::json::check_stored;
 use callboard_proto::text::{Text, clip};
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
 use http::StatusCode;
@@ -246,7 +247,9 @@ async fn put_method(
         let text = "Invalid Auth Method: MaxTokenTTL must not be negative";
         return Err(Failure::Refused(text.to_owned()));
     }
-    let config = serde_json::Value::Object(request.config.unwrap_or_default()).to_string();
+    let config = serde_json::Value::Object(request.config.unwrap_or_default());
+    check_stored("Config", &config).map_err(Failure::BadRequest)?;
+    let config = config.to_string();
     check_config(&request.kind, &config)
         .map_err(|error| Failure::Refused(format!("Invalid Auth Method: {error}")))?;
 

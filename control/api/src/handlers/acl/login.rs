@@ -29,6 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Copied)
     .accepts(schema_of::<LoginRequest>())
+    .marked(Mark::Registers)
     .returns(schema_of::<Token>())
     .marked(Mark::AccessControl)
     .marked(Mark::Referring),

@@ -263,6 +263,8 @@ struct CopyRequest {
 
 /// Creates a token with a new secret, and the permissions and the expiration time of another.
 async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> {
+    // Clients send a whole token, of which only the description counts.
+    call.refuses_unknown = false;
     let request = match call.body(BODY_MAX).await? {
         body if body.is_empty() => CopyRequest::default(),
         body => call.decode(&body).map_err(|error| {

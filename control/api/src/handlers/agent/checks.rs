@@ -55,6 +55,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .with(&[SCOPE])
     .accepts(schema_of::<CheckRequest>())
+    .marked(Mark::Registers)
     .of_agent()
     .needs(Right::Writing(&[Resource::Node, Resource::Service])),
     put(

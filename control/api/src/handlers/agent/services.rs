@@ -25,7 +25,7 @@ use crate::read::wait::Wait;
 use crate::request::call::{BODY_MAX, Call, Owner};
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Right, Route, get, put, ready};
+use crate::route::{Mark, Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
     get(
@@ -51,6 +51,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .with(&[SCOPE, REPLACE])
     .accepts(schema_of::<ServiceRequest>())
+    .marked(Mark::Registers)
     .of_agent()
     .needs(Right::Writing(&[Resource::Service])),
     put(

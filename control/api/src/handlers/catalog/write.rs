@@ -6,12 +6,13 @@ use callboard_proto::api::catalog::{
     CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest,
 };
 use callboard_proto::api::check::{CheckRequest, NewCheck};
-use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::decode::{DecodeError, Unknown, from_slice};
 use callboard_proto::api::limits::{ADDRESS_MAX, ADDRESSES_MAX, META_KEY_MAX, TEXT_MAX};
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
 use callboard_proto::check_type::CheckType;
+use callboard_proto::json::check_stored;
 use callboard_proto::name::NAME_MAX;
 use callboard_proto::text::{Meta, Text, clip};
 use callboard_proto::{
@@ -22,7 +23,7 @@ use callboard_registry::{Command, Missing, NewCheckRow, NodeUpdate, Prune, Regis
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Bridged, Right, Route, put};
+use crate::route::{Bridged, Mark, Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
     put(
@@ -32,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::ByNode)
     .accepts(schema_of::<RegisterRequest>())
+    .marked(Mark::Registers)
     .returns(schema_of::<bool>())
     .needs(Right::Writing(&[Resource::Node, Resource::Service])),
     put(
@@ -52,11 +54,11 @@ fn refused(message: impl Into<String>) -> Failure {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let request: RegisterRequest = call.decode(&body)?;
-    note_nested(
+    check_nested(
         call,
         &request.service,
         request.checks.iter().chain(&request.check),
-    );
+    )?;
     call.stay_in(&request.datacenter)?;
     let mut registration = registration(request)?;
 
@@ -80,18 +82,19 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(json(&true, call.pretty()))
 }
 
-/// Notes the unknown fields in the proxies of services and in the definitions of checks.
-pub(crate) fn note_nested<'a>(
+/// Refuses or notes the unknown fields in the proxies of services and in the definitions of checks.
+pub(crate) fn check_nested<'a>(
     call: &mut Call<'_>,
     services: impl IntoIterator<Item = &'a CatalogServiceRequest>,
     checks: impl IntoIterator<Item = &'a CatalogCheckRequest>,
-) {
+) -> Result<(), DecodeError> {
     for service in services {
-        call.note_unknown_in::<ProxyRequest>("Service.Proxy", service.proxy.as_ref());
+        call.check_fields_in::<ProxyRequest>("Service.Proxy", service.proxy.as_ref())?;
     }
     for check in checks {
-        call.note_unknown_in::<CheckRequest>("Check.Definition", check.definition.as_ref());
+        call.check_fields_in::<CheckRequest>("Check.Definition", check.definition.as_ref())?;
     }
+    Ok(())
 }
 
 /// Validates a request and converts it to a registration. The order of the checks decides which
@@ -279,7 +282,9 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     let Some(serde_json::Value::Object(mut shown)) = value.filter(|value| !value.is_null()) else {
         return Ok((None, "", Text::default()));
     };
-    let body = serde_json::Value::Object(shown.clone()).to_string();
+    let given = serde_json::Value::Object(shown.clone());
+    check_stored("Definition", &given).map_err(Failure::BadRequest)?;
+    let body = given.to_string();
     // Some clients send each duration twice: as text, and in nanoseconds under another name.
     shown.retain(|name, _| !name.ends_with("Duration"));
     let request: CheckRequest = from_slice(
@@ -304,8 +309,6 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
 async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let request: DeregisterRequest = call.decode(&body)?;
-    // A misspelt ServiceID would remove the whole node.
-    call.refuse_unknown_fields("Request decode failed")?;
     call.stay_in(&request.datacenter)?;
 
     if request.node.is_empty() {
