@@ -54,9 +54,10 @@ async fn refused_names(api: &Api, keys: &[(&str, usize)]) -> Result<Vec<String>,
     let mut count = OPERATIONS_MAX;
     while !rest.is_empty() && causes.len() < NAMED_MAX {
         let (tried, later) = rest.split_at(count.min(rest.len()));
+        // After an aborted move, `cas` on the key of a semaphore is refused as taking a lock.
         let operations: Value = tried
             .iter()
-            .map(|(key, _)| json!({"KV": {"Verb": "cas", "Key": key, "Index": NEVER}}))
+            .map(|(key, _)| json!({"KV": {"Verb": "delete-cas", "Key": key, "Index": NEVER}}))
             .collect();
         let target = Target::new("/v1/txn");
         let answer = api
@@ -90,9 +91,11 @@ async fn refused_sizes(api: &Api, keys: &[(&str, usize)]) -> Result<Vec<String>,
         let answer = api
             .ask(Method::PUT, target, vec![0; *size], TIMEOUT)
             .await?;
-        if answer.status != StatusCode::PAYLOAD_TOO_LARGE {
-            success(DOING, answer)?;
-            break;
+        match answer.status {
+            StatusCode::PAYLOAD_TOO_LARGE => {}
+            StatusCode::INSUFFICIENT_STORAGE => return Err(Failure::from_response(DOING, &answer)),
+            // Any other refusal is not about the size, and may be about the condition.
+            _ => break,
         }
         let reason = String::from_utf8_lossy(&answer.body);
         causes.push(format!("{}: {}", clip(key), reason.trim()));
