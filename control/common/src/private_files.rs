@@ -18,6 +18,7 @@ const OWN: [&str; 15] = [
     "raft",
     "gossip.keys",
     "acl-tokens.json",
+    "acl-tokens-configured.json",
     "acl-bootstrap-reset",
     "definitions.json",
     "local-state",
