@@ -2,7 +2,7 @@
 //! crash.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard_tests::binaries;
 use callboard_tests::node::Node;
@@ -181,10 +181,7 @@ const SCATTERED: &str = "job='echo $$; exec sleep 300'; sh -c \"$job\" & timeout
 fn scattered(node: &Node, hangup: &str, n: &str) -> (Process, Vec<String>) {
     let mut command = Command::new("env");
     command.arg(hangup).arg(binaries::control());
-    command.args(["lock", "-ttl=10s", "-n", n]);
-    if n == "1" {
-        command.arg("-lock-delay=0s");
-    }
+    command.args(["lock", "-ttl=10s", "-lock-delay=0s", "-n", n]);
     let process = start(node, command.args(["jobs", SCATTERED]));
     let pids = (0..4).map(|_| process.line(LIMIT)).collect();
     (process, pids)
@@ -366,7 +363,13 @@ fn a_semaphore_limits_its_holders_and_frees_the_slot_of_a_killed_one() {
         found.code, 5,
         "all contenders must use the same limit: {found:?}"
     );
+
+    let killed = Instant::now();
     first.kill();
     let (_third, _) = holder(&node, "2", "pool", RELEASED);
+    assert!(
+        killed.elapsed() >= Duration::from_secs(15),
+        "the lock delay"
+    );
     assert!(second.is_alive());
 }

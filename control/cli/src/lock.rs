@@ -43,7 +43,7 @@ pub(crate) struct Lock {
     /// Time without contact to the registry after which the lock is lost
     #[arg(long, value_name = "TIME", default_value = TTL_DEFAULT)]
     ttl: String,
-    /// Time until a lock that was lost, not released, can be taken again; at most 60s, not with -n
+    /// Time until a lock that was lost, not released, can be taken again; at most 60s
     /// [default: 15s]
     #[arg(long, value_name = "TIME")]
     lock_delay: Option<String>,
@@ -106,11 +106,6 @@ impl Lock {
 
         if let Some(delay) = &self.lock_delay {
             settings.lock_delay = time("-lock-delay", delay)?;
-            if self.n > 1 {
-                return Err(Failure::usage(
-                    "-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay",
-                ));
-            }
             if settings.lock_delay > LOCK_DELAY_MAX {
                 return Err(Failure::usage("-lock-delay must be at most 60s"));
             }
@@ -291,6 +286,7 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
     let permit = client
         .semaphore(prefix, lock.n)
         .ttl(settings.ttl)
+        .lock_delay(settings.lock_delay)
         .name(settings.name);
     let permit = permit
         .monitor_failures_max(lock.monitor_retry)
