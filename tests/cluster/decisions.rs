@@ -331,8 +331,16 @@ fn decisions_hold_for_every_owner() {
     site.agent.process.terminate();
     site.agent.process.wait(LONG);
     wait_for("the agent left", &server, &["agent", "file"], &[]);
+    // A restore lifts no later decision about an instance that runs.
+    run(
+        &server,
+        &format!("services maintenance sdk-1 -disable -token {token}"),
+    );
     let snapshot = server.with_token(MANAGEMENT).get("/v1/snapshot").ok().body;
-    run(&server, "services maintenance agent-0 -disable");
+    run(
+        &server,
+        &format!("services maintenance sdk-1 -reason repair -token {token}"),
+    );
     let _ = server
         .with_token(MANAGEMENT)
         .put("/v1/snapshot", snapshot)

@@ -1,32 +1,21 @@
 //! A clock that is wrong for some seconds leaves nothing behind.
 
-use std::path::Path;
 use std::time::Duration;
 
 use callboard_proto::rfc3339;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, text};
 use callboard_tests::node::Node;
-use callboard_tests::{tools, wait};
+use callboard_tests::tools::SteppedClock;
+use callboard_tests::wait;
 use serde_json::Value;
 
 const LEAF: &str = "/v1/agent/connect/ca/leaf/web";
 
-/// Sets the offset of the clock, such as `+1d`.
-fn set_clock(file: &Path, offset: &str) {
-    let next = file.with_extension("new");
-    std::fs::write(&next, offset).expect("the directory is writable");
-    std::fs::rename(next, file).expect("the directory is writable");
-}
-
-fn start(clock: &Path) -> Node {
+fn start(offset: &str) -> (Node, SteppedClock) {
     let mut command = Node::command(None, &[]);
-    command
-        .envs(tools::wrong_clock(""))
-        .env_remove("FAKETIME")
-        .env("FAKETIME_TIMESTAMP_FILE", clock)
-        .env("FAKETIME_CACHE_DURATION", "1");
-    Node::from_command(&mut command, None)
+    let clock = SteppedClock::of(&mut command, offset);
+    (Node::from_command(&mut command, None), clock)
 }
 
 /// Whether a leaf or a root is valid by the right clock.
@@ -57,14 +46,11 @@ fn assert_root_is_valid(node: Http) {
 #[ignore = "needs libfaketime: cargo verify"]
 fn certificates_from_a_start_with_a_wrong_clock_are_replaced() {
     for offset in ["+1d", "-15y"] {
-        let dir = tempfile::tempdir().unwrap();
-        let clock = dir.path().join("clock");
-        set_clock(&clock, offset);
-        let node = start(&clock);
+        let (node, clock) = start(offset);
         let leaf = node.http.get(LEAF).ok().json();
         assert!(!is_valid(&leaf), "{offset}");
 
-        set_clock(&clock, "+0");
+        clock.set("+0");
         assert!(is_valid(&next_leaf(node.http, &leaf)), "{offset}");
         assert_root_is_valid(node.http);
     }
@@ -73,14 +59,11 @@ fn certificates_from_a_start_with_a_wrong_clock_are_replaced() {
 #[test]
 #[ignore = "needs libfaketime: cargo verify"]
 fn certificates_are_valid_also_while_the_clock_has_stepped() {
-    let dir = tempfile::tempdir().unwrap();
-    let clock = dir.path().join("clock");
-    set_clock(&clock, "+0");
-    let node = start(&clock);
+    let (node, clock) = start("+0");
     let mut leaf = node.http.get(LEAF).ok().json();
 
     for offset in ["+1d", "+0", "-10d", "+0"] {
-        set_clock(&clock, offset);
+        clock.set(offset);
         leaf = next_leaf(node.http, &leaf);
         assert!(is_valid(&leaf), "{offset}");
         assert_root_is_valid(node.http);

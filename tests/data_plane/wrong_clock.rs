@@ -1,37 +1,27 @@
 //! A process that starts while its clock is wrong. Once the clock is right, nothing of that is left.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::SystemTime;
 
 use callboard_tests::backend::Backend;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, tools, wait};
+use callboard_tests::tools::SteppedClock;
+use callboard_tests::{binaries, wait};
 use serde_json::Value;
 
 use crate::sidecar::LIMIT;
 
-/// Starts a sidecar for `web-1`, whose clock differs by the offset that the file `clock` holds.
-fn sidecar(node: &Node, application: &Backend, clock: &Path, offset: &str) -> Process {
-    set_clock(clock, offset);
+/// Starts a sidecar for `web-1`, whose clock differs by an offset.
+fn sidecar(node: &Node, application: &Backend, offset: &str) -> (Process, SteppedClock) {
     let port = application.address.port();
     let flags = format!("--service web --id web-1 --port {port} --ttl 3s --settle 0s");
-    Process::start(
-        Command::new(binaries::sidecar())
-            .args(flags.split(' '))
-            .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string())
-            .envs(tools::wrong_clock(offset))
-            .env_remove("FAKETIME")
-            .env("FAKETIME_TIMESTAMP_FILE", clock)
-            .env("FAKETIME_NO_CACHE", "1"),
-    )
-}
-
-fn set_clock(clock: &Path, offset: &str) {
-    let new = clock.with_extension("new");
-    std::fs::write(&new, offset).expect("writing succeeds");
-    std::fs::rename(new, clock).expect("renaming succeeds");
+    let mut command = Command::new(binaries::sidecar());
+    command
+        .args(flags.split(' '))
+        .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string());
+    let clock = SteppedClock::of(&mut command, offset);
+    (Process::start(&mut command), clock)
 }
 
 fn until_instance(node: &Node, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
@@ -53,13 +43,11 @@ fn has_just_started(instance: &Value) -> bool {
 fn the_start_time_is_corrected_with_the_clock() {
     for offset in ["+1d", "-1d"] {
         let node = Node::dev();
-        let directory = tempfile::tempdir().unwrap();
-        let clock = directory.path().join("clock");
         let application = Backend::start("web");
-        let _sidecar = sidecar(&node, &application, &clock, offset);
+        let (_sidecar, clock) = sidecar(&node, &application, offset);
         until_instance(&node, "the wrong time", |it| !has_just_started(it));
 
-        set_clock(&clock, "+0");
+        clock.set("+0");
         until_instance(&node, "the right time", has_just_started);
     }
 }
@@ -69,14 +57,12 @@ fn the_start_time_is_corrected_with_the_clock() {
 fn a_later_process_keeps_its_id_whatever_the_clocks_said() {
     for offsets in [["+1d", "+0"], ["+0", "-1d"]] {
         let node = Node::dev();
-        let directory = tempfile::tempdir().unwrap();
         let [mut first, _second] = offsets.map(|offset| {
             let application = Backend::start("web");
-            let clock = directory.path().join(offset);
-            let process = sidecar(&node, &application, &clock, offset);
+            let (process, clock) = sidecar(&node, &application, offset);
             let port = application.address.port();
             until_instance(&node, "the registration", |it| it["Port"] == port);
-            (process, application)
+            (process, application, clock)
         });
         let before = node.http.get("/v1/catalog/service/web").json();
 

@@ -6,6 +6,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::cargo::workspace;
 use crate::needs;
@@ -266,6 +267,38 @@ pub fn wrong_clock(offset: &str) -> [(&'static str, OsString); 3] {
         ("FAKETIME", offset.into()),
         ("DONT_FAKE_MONOTONIC", "1".into()),
     ]
+}
+
+/// The clock of one process, which a test can step while that runs.
+#[derive(Debug)]
+pub struct SteppedClock(tempfile::TempDir);
+
+impl SteppedClock {
+    /// Gives a command a clock that begins with an offset such as `+1d`.
+    ///
+    /// # Panics
+    /// When no temporary directory can be made.
+    #[must_use]
+    pub fn of(command: &mut Command, offset: &str) -> SteppedClock {
+        let clock = SteppedClock(tempfile::tempdir().expect("a temporary directory"));
+        clock.set(offset);
+        command
+            .envs(wrong_clock(offset))
+            .env_remove("FAKETIME")
+            .env("FAKETIME_TIMESTAMP_FILE", clock.0.path().join("offset"))
+            .env("FAKETIME_CACHE_DURATION", "1");
+        clock
+    }
+
+    /// Sets the offset. The process sees it within two seconds.
+    ///
+    /// # Panics
+    /// When the file cannot be written.
+    pub fn set(&self, offset: &str) {
+        let next = self.0.path().join("next");
+        std::fs::write(&next, offset).expect("writing succeeds");
+        std::fs::rename(next, self.0.path().join("offset")).expect("renaming succeeds");
+    }
 }
 
 /// The directory of all tools.

@@ -6,7 +6,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// The files of a data directory, by name; those of the Raft log by their prefix.
-const OWN: [&str; 15] = [
+const OWN: [&str; 16] = [
     "log.redb",
     "lock",
     "advertise-addr",

@@ -1,10 +1,11 @@
 //! All servers lose power, and not all return.
 
-use callboard_tests::member::{Member, wait_for_leader, wait_for_voters};
+use callboard_tests::member::{LONG, Member, wait_for_leader, wait_for_voters};
 use callboard_tests::port::with_fixed_ports;
-use serde_json::json;
+use callboard_tests::wait;
+use serde_json::{Map, json};
 
-/// After their restart, the two have never heard which release the third runs.
+/// After their restart, the two do not hear which release the third runs.
 #[test]
 fn two_of_three_servers_restore_their_own_snapshot() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
@@ -16,6 +17,13 @@ fn two_of_three_servers_restore_their_own_snapshot() {
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     wait_for_voters(&servers);
+    for name in ["s1", "s2"] {
+        wait::until_true("the releases of the others to be stored", LONG, || {
+            let stored = std::fs::read(dir.path().join(name).join("readers.json"));
+            let readers = stored.map(|bytes| serde_json::from_slice::<Map<_, _>>(&bytes));
+            readers.is_ok_and(|readers| readers.is_ok_and(|readers| readers.len() == 2))
+        });
+    }
 
     let web = json!({"Node": "host", "Address": "127.0.0.1", "Service": {"Service": "web"}});
     servers[0].http.put_json("/v1/catalog/register", &web);

@@ -205,3 +205,22 @@ fn a_clock_that_is_off_is_tolerated_for_an_hour_and_named() {
         assert_eq!(is_critical, clock["Service"] == "lost", "{clock}");
     }
 }
+
+#[test]
+#[ignore = "needs libfaketime: cargo verify"]
+fn calls_succeed_once_the_clock_of_the_server_is_right_again() {
+    for offset in ["+1d", "-10d"] {
+        let mut command = Node::command(None, &[]);
+        let clock = tools::SteppedClock::of(&mut command, offset);
+        let node = Node::from_command(&mut command, None);
+        let stage = Stage::at(node.http);
+        let _web = stage.behind_sidecar("web", stage.application("http"), "http", "");
+        let settings = "service = { name = 'shop' }\nupstreams = ['web=0,protocol=http']";
+        let shop = Sidecar::at(node.http.address, settings, |it| it);
+        let call = || stage.call(shop.port("web"), "http");
+        assert_ne!(call().unwrap(), GREETING);
+
+        clock.set("+0");
+        until_greeted(offset, call);
+    }
+}

@@ -14,7 +14,7 @@ use callboard_common::consul::VERSION;
 use callboard_common::private_files;
 use callboard_proto::{clock, rfc3339};
 use callboard_registry::{Registry, snapshot};
-use nix::sys::statvfs::statvfs;
+use rustix::fs::statvfs;
 
 const COMPLETE: &str = "snap";
 /// The extension of a file while [`private_files::replace_with`] writes it.
@@ -112,10 +112,9 @@ impl Series {
 
         // A server stops when it cannot write its log.
         let disk = statvfs(&self.directory)?;
-        let in_bytes = |blocks| u64::from(blocks) * disk.fragment_size();
         let (room, mut budget) = if self.is_beside_log {
-            let free = in_bytes(disk.blocks_available());
-            (free / 2, in_bytes(disk.blocks()) / DISK_PARTS)
+            let free = disk.f_bavail * disk.f_frsize;
+            (free / 2, disk.f_blocks * disk.f_frsize / DISK_PARTS)
         } else {
             (u64::MAX, u64::MAX)
         };
@@ -240,7 +239,7 @@ mod tests {
     fn beside_the_log_older_snapshots_stay_within_a_part_of_the_disk() {
         let directory = tempfile::tempdir().unwrap();
         let disk = statvfs(directory.path()).unwrap();
-        let disk_bytes = u64::from(disk.blocks()) * disk.fragment_size();
+        let disk_bytes = disk.f_blocks * disk.f_frsize;
 
         for (is_beside_log, kept) in [(false, 2), (true, 1)] {
             let series = Series {

@@ -145,8 +145,8 @@ pub fn stays_up(registry: &Registry, service: &str, time: Duration, now_s: u64) 
             .meta
             .get(STARTED_META)
             .and_then(|text| text.parse().ok());
-        let is_steady =
-            started.is_none_or(|started| now_s.saturating_sub(started) >= time.as_secs());
+        // A start far in the future is from a wrong clock, and tells nothing.
+        let is_steady = started.is_none_or(|started| now_s.abs_diff(started) >= time.as_secs());
         is_steady && !is_critical(registry, &node.name, &instance.id)
     })
 }
