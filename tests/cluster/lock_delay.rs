@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use callboard_proto::kv::LOCK_FLAGS;
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::node::Node;
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -65,4 +67,16 @@ fn a_restart_neither_cuts_it_short_nor_repeats_one_that_has_ended() {
     server.put(&format!("/v1/kv/lock?release={contender}"), b"");
     restart(&mut server);
     assert!(acquires(server.http, &contender));
+}
+
+#[test]
+fn it_also_follows_the_deletion_of_a_lock_that_is_held() {
+    let node = Node::dev();
+    let [holder, contender] = [(); 2].map(|()| session(node.http));
+    let acquire = format!("/v1/kv/lock?acquire={holder}&flags={LOCK_FLAGS}");
+    assert_eq!(node.http.put(&acquire, "").ok().json(), true);
+
+    let lost = Instant::now();
+    _ = node.http.delete("/v1/kv/lock").ok();
+    assert_delayed(node.http, &contender, lost);
 }

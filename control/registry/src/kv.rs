@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use callboard_proto::Index;
-use callboard_proto::kv::KvEntry;
+use callboard_proto::kv::{KvEntry, LOCK_FLAGS};
 use callboard_proto::text::Text;
 
 use crate::command::{KvCondition, Outcome, Refusal};
@@ -158,6 +158,13 @@ impl Registry {
     pub(crate) fn delete_key(&mut self, key: &Text, change: &mut Change<'_>) {
         if let Some(known) = self.kv.remove(&KvKey::from(key)) {
             self.forget_entry(&known);
+            // The clients that set these flags release a lock before they delete its key. So this
+            // deletion takes it from a holder that is at work.
+            if known.flags == LOCK_FLAGS
+                && let Some(holder) = self.sessions.get(&known.session).cloned()
+            {
+                self.start_lock_delay(key, &holder, change);
+            }
         }
         self.recent_keys
             .record(key.clone(), change.at, self.kv.len());

@@ -1,14 +1,15 @@
-//! Lock delays: the time in which no session gets a key after the session of its holder has ended.
+//! Lock delays: the time in which no session gets a key after its holder has lost it.
 //!
 //! The former holder may not know yet that it has lost the lock, and needs time to stop. A delay is
 //! a row, so it outlasts elections, restarts and restores. The registry has no clock: the proposer
 //! of a lock looks for the row, and the leader ends it with a note.
 
 use callboard_proto::Index;
+use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use imbl::ordmap::DiffItem;
 
-use crate::state::Registry;
+use crate::state::{Change, Registry};
 use crate::table::LockDelay;
 use crate::topic::{ChangedTopics, Topic};
 
@@ -41,6 +42,21 @@ impl Registry {
             } => (key, Some(*delay)),
             DiffItem::Remove(key, _) => (key, None),
         })
+    }
+
+    /// Starts the delay of a key that a session has lost.
+    pub(crate) fn start_lock_delay(
+        &mut self,
+        key: &Text,
+        holder: &SessionRow,
+        change: &mut Change<'_>,
+    ) {
+        let length = holder.lock_delay();
+        if !length.is_zero() {
+            let since = change.touch(Topic::LockDelays);
+            self.lock_delays
+                .insert(key.clone(), LockDelay { length, since });
+        }
     }
 
     /// Ends delays, each by its key and the index at which it began.

@@ -14,7 +14,6 @@ use imbl::ordmap::DiffItem;
 
 use crate::command::{Outcome, Refusal};
 use crate::state::{Change, Registry};
-use crate::table::LockDelay;
 use crate::topic::Topic;
 
 /// A difference between the sessions of two states.
@@ -83,12 +82,7 @@ impl Registry {
 
         let held: Vec<Text> = self.locked_by(id).cloned().collect();
         for key in held {
-            if !session.lock_delay.is_zero() {
-                let length = session.lock_delay();
-                let since = change.touch(Topic::LockDelays);
-                self.lock_delays
-                    .insert(key.clone(), LockDelay { length, since });
-            }
+            self.start_lock_delay(&key, &session, change);
             match session.behavior {
                 SessionBehavior::Release => self.unlock(&key, change),
                 SessionBehavior::Delete => self.delete_key(&key, change),

@@ -304,7 +304,7 @@ impl Locked {
     }
 
     /// Waits until the lock is lost, and returns the reason. Returns before any other client can
-    /// acquire it, unless the key was unlocked or deleted by force.
+    /// acquire it, unless the key was unlocked by force.
     pub async fn lost(&self) -> Lost {
         self.session.lost().await
     }
