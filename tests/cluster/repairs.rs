@@ -165,6 +165,36 @@ fn an_empty_server_with_bootstrap_joins_the_cluster_or_both_report_the_split() {
     });
 }
 
+/// After their own restart, the others do not have it in their member list.
+#[test]
+fn an_empty_server_with_bootstrap_stops_serving_also_if_it_starts_last() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = with_fixed_ports(&["-server", "-bootstrap"]);
+    let first = Member::configured("s1", dir.path(), &flags, QUICK);
+    let others = ["s2", "s3"].map(|name| {
+        let flags = with_fixed_ports(&["-server"]);
+        let other = Member::configured(name, dir.path(), &flags, QUICK);
+        other.join(&first);
+        other
+    });
+    let [second, third] = others;
+    let mut servers = [first, second, third];
+    wait_for_voters(&servers);
+
+    for server in &mut servers {
+        server.process.kill();
+    }
+    servers[1..].iter_mut().for_each(Member::restart);
+    until_written(&servers[1]);
+    restart_empty(&mut servers[0], dir.path());
+
+    let wiped = servers[0].http;
+    _ = problems::until_listed(wiped, "split", "delete their data directories");
+    wait::until_true("the empty server to stop serving", LONG, || {
+        wiped.put("/v1/kv/lost", "x").status == 500
+    });
+}
+
 #[test]
 fn a_single_server_that_lists_itself_leads_when_it_has_started() {
     let dir = tempfile::tempdir().unwrap();

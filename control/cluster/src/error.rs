@@ -39,7 +39,7 @@ pub enum Error {
          server"
     )]
     Diverged,
-    /// This server belongs to the cluster of the server with that address, but has lost its data and
+    /// This server belongs to the cluster of a server with that address, but has lost its data and
     /// begun another one. Nothing was written.
     #[error(
         "this server has lost its data, and its cluster runs at {0}; stop it, delete its data \

@@ -314,7 +314,7 @@ impl OpenLog {
             self.outcomes,
             leader_wait,
             self.feed,
-            gossip.displaced_by(),
+            gossip.displacement().clone(),
         );
         let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
         shared

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use callboard_common::responses::quorum::ForeignServer;
 
 use super::member_info::MemberInfo;
-use super::member_list::{MemberRow, MemberStatus};
 
 /// How far apart two meetings must be. A server that has just started may be a moment late in
 /// learning the id from its leader.
@@ -17,26 +16,6 @@ const REPEATED_AFTER: Duration = Duration::from_secs(3);
 /// How long a meeting counts: longer than two default intervals of `retry_join`.
 const KEPT: Duration = Duration::from_secs(75);
 const SERVERS_MAX: usize = 16;
-
-/// Whether another cluster with the members `theirs` is the real one of the server `local`, whose
-/// own has the members `ours`. That is so if it misses a server with this name or address. But a
-/// cluster that has replaced a lost one does not give way to the remains of that.
-pub(super) fn displaces(theirs: &[MemberRow], ours: &[MemberRow], local: &MemberInfo) -> bool {
-    let is_missed = |row: &MemberRow| {
-        let is_here = row.info.folded_name() == local.folded_name() || row.info.rpc == local.rpc;
-        is_here
-            && row.info.is_server()
-            && row.info.raft_id != local.raft_id
-            && row.status == MemberStatus::Failed
-    };
-    let servers_up = |rows: &[MemberRow]| {
-        let servers = rows.iter().filter(|row| row.info.is_server());
-        servers
-            .filter(|row| row.status == MemberStatus::Alive)
-            .count()
-    };
-    local.is_server() && theirs.iter().any(is_missed) && servers_up(theirs) >= servers_up(ours)
-}
 
 struct Meetings {
     server: ForeignServer,

@@ -8,6 +8,7 @@ use callboard_proto::coordinate::Coordinate;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::broadcast::Broadcast;
+use super::displacement::Displacement;
 use super::error::JoinError;
 use super::keyring::Keyring;
 use super::member_list::MemberList;
@@ -22,7 +23,7 @@ pub struct Gossip {
     pub(super) requests: mpsc::Sender<TaskRequest>,
     pub(super) members: watch::Receiver<Arc<MemberList>>,
     pub(super) coordinate: watch::Receiver<Coordinate>,
-    pub(super) displaced_by: watch::Receiver<Option<SocketAddr>>,
+    pub(super) displacement: Displacement,
     pub(super) keyring: Arc<Keyring>,
     pub(super) statements: Statements,
     pub(super) dialer: Arc<dyn Dialer>,
@@ -51,9 +52,8 @@ impl Gossip {
         self.members.clone()
     }
 
-    /// Follows whether this server is displaced, and by which one. Only a restart ends that.
-    pub(crate) fn displaced_by(&self) -> watch::Receiver<Option<SocketAddr>> {
-        self.displaced_by.clone()
+    pub(crate) fn displacement(&self) -> &Displacement {
+        &self.displacement
     }
 
     /// The keys of this node.

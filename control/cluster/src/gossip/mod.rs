@@ -8,6 +8,7 @@
 pub(crate) mod allowed_networks;
 mod broadcast;
 mod coordinate_probe;
+pub(crate) mod displacement;
 mod error;
 mod foca_config;
 mod foreign;

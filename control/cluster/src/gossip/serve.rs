@@ -210,7 +210,7 @@ mod tests {
             requests: mpsc::channel(1).0,
             members: watch::channel(Arc::default()).1,
             coordinate: watch::channel(Coordinate::default()).1,
-            displaced_by: watch::channel(None).1,
+            displacement: Default::default(),
             keyring: Arc::new(Keyring::open(KeyringOptions::default()).unwrap()),
             statements: Statements::new(1, 1),
             dialer: Arc::new(TcpDialer),

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::broadcast::TimedBroadcast;
+use super::displacement::Displacement;
 use super::handle::Gossip;
 use super::keyring::Keyring;
 use super::member_info::MemberInfo;
@@ -41,9 +42,9 @@ impl Gossip {
         let (members_sender, members) = watch::channel(Arc::default());
         let (coordinate_sender, coordinate) = watch::channel(Coordinate::default());
         let (events_sender, events) = mpsc::channel(EVENTS_MAX);
-        let (displaced_sender, displaced_by) = watch::channel(None);
+        let displacement = Displacement::default();
         let outputs = TaskOutputs {
-            displaced_by: displaced_sender,
+            displacement: displacement.clone(),
             members: members_sender,
             events: events_sender,
             coordinate: coordinate_sender,
@@ -54,7 +55,7 @@ impl Gossip {
             requests,
             members,
             coordinate,
-            displaced_by,
+            displacement,
             keyring: keyring.clone(),
             statements: statements.clone(),
             dialer: sockets.dialer.clone(),

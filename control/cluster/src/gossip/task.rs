@@ -23,6 +23,7 @@ use tracing::{debug, error, info, warn};
 
 use super::broadcast::{Broadcast, BroadcastReceiver, TimedBroadcast};
 use super::coordinate_probe::CoordinateProbe;
+use super::displacement::Displacement;
 use super::foca_config::{PeerRng, config};
 use super::foreign::ForeignServers;
 use super::member_info::MemberInfo;
@@ -91,7 +92,7 @@ pub(super) struct TaskOutputs {
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) events: mpsc::Sender<TimedBroadcast>,
     pub(super) coordinate: watch::Sender<Coordinate>,
-    pub(super) displaced_by: watch::Sender<Option<SocketAddr>>,
+    pub(super) displacement: Displacement,
 }
 
 pub(super) struct GossipTask {

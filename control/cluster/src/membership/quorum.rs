@@ -111,6 +111,7 @@ impl Cluster {
         let mut foreign: Vec<ForeignServer> = others
             .chain([self.node_id()])
             .filter_map(|server| self.gossip.statement(server)?.foreign_server)
+            .chain(self.gossip.displacement().by())
             .collect();
         foreign.sort();
         foreign.dedup();

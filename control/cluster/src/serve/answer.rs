@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use callboard_common::responses::quorum::ForeignServer;
 use callboard_consensus::{Raft, Rpc, WithoutLease};
 use callboard_proto::browser::is_browser;
 use callboard_registry::Command;
@@ -177,6 +178,7 @@ async fn answer(
                 "this client agent keeps no copy of the log".to_owned(),
             ));
         }
+        notice_displacement(cluster, caller, &request);
         check_parties(cluster, request.headers())?;
     }
     let has_quorum = !request.headers().contains_key(NO_QUORUM);
@@ -343,6 +345,30 @@ async fn answer_excerpt(cluster: &Cluster, agent: Option<Agent>, body: &[u8]) ->
     Ok(encode(
         &observer::answer(cluster, &member.name, request).await,
     ))
+}
+
+/// A server that has stored a cluster of its own is displaced if the leader of another one, with its
+/// majority, looks for a member at this address.
+fn notice_displacement(cluster: &Cluster, caller: &Caller, request: &Request<Incoming>) {
+    if !cluster.is_sole_leader() || cluster.forwarder.raft.stored_index() == 0 {
+        return;
+    }
+
+    let headers = request.headers();
+    let is_leader = request.uri().path().ends_with(Rpc::Heartbeat.name())
+        && caller.role != Role::Agent
+        && !headers.contains_key(NO_QUORUM);
+    if let Some(parties) = headers.get(PARTIES).and_then(Parties::read)
+        && is_leader
+        && parties.to != cluster.node_id()
+        && ![String::new(), cluster.id()].contains(&parties.cluster)
+    {
+        cluster.gossip.displacement().set(ForeignServer {
+            node: String::new(),
+            address: caller.address.to_string(),
+            cluster: parties.cluster,
+        });
+    }
 }
 
 /// Refuses a Raft message for another server, from another cluster, or from or to a server whose

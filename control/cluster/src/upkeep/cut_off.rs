@@ -43,7 +43,6 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut known_at = Instant::now();
     let mut silent_for = Duration::ZERO;
     let mut changes = cluster.forwarder.raft.subscribe_changes();
-    let mut displaced_by = cluster.gossip.displaced_by();
 
     while stop
         .run_until_cancelled(tokio::time::sleep(INTERVAL))
@@ -80,7 +79,7 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             tokio::select! {
                 () = stop.cancelled() => {}
                 _ = changes.changed() => {}
-                _ = displaced_by.changed() => {}
+                () = cluster.gossip.displacement().until_set() => {}
             }
             known_at = Instant::now();
         }

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::feed::state::Feed;
+use crate::gossip::displacement::Displacement;
 use crate::rpc::{
     CommittedWrite, Lane, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, RpcClient,
     RpcError, decode, decode_result, encode,
@@ -142,8 +143,7 @@ pub(crate) struct Forwarder {
     pub(crate) feed: Option<Arc<Feed>>,
     /// The highest log index whose effect a server has shown to clients of this agent.
     pub(crate) shown: Arc<AtomicU64>,
-    /// A server of the cluster that this one has left by losing its data.
-    displaced_by: watch::Receiver<Option<SocketAddr>>,
+    displacement: Displacement,
 }
 
 impl Forwarder {
@@ -154,7 +154,7 @@ impl Forwarder {
         outcomes: WriteOutcomes,
         leader_wait: Duration,
         feed: Option<Arc<Feed>>,
-        displaced_by: watch::Receiver<Option<SocketAddr>>,
+        displacement: Displacement,
     ) -> Forwarder {
         let status = raft.subscribe();
         let leadership = raft.subscribe_leadership();
@@ -171,7 +171,7 @@ impl Forwarder {
             leader_wait,
             feed,
             shown,
-            displaced_by,
+            displacement,
         }
     }
 
@@ -180,8 +180,8 @@ impl Forwarder {
         if self.raft.is_diverged() {
             return Err(Error::Diverged);
         }
-        match *self.displaced_by.borrow() {
-            Some(server) => Err(Error::Displaced(server.to_string().into())),
+        match self.displacement.by() {
+            Some(server) => Err(Error::Displaced(server.address.into())),
             None => Ok(()),
         }
     }

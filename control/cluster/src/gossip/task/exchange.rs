@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
+use callboard_common::responses::quorum::ForeignServer;
 use foca::Member as FocaMember;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::{GossipTask, MergeRefusal};
-use crate::gossip::foreign::displaces;
+use crate::gossip::displacement::displaces;
 use crate::gossip::member_info::MemberInfo;
 use crate::gossip::member_list::MemberRow;
 use crate::gossip::name_clash::NameClash;
@@ -64,20 +65,16 @@ impl GossipTask {
     /// there.
     fn notice_displacement(&self, sender: &MemberInfo, rows: &[MemberRow]) {
         let local = self.foca.identity();
-        let is_displaced = sender.is_server()
+        if sender.is_server()
             && sender.datacenter == local.datacenter
-            && self.statements.other_cluster_of(sender.raft_id).is_some()
-            && displaces(rows, &self.members.rows(), local);
-
-        let displaced_by = &self.outputs.displaced_by;
-        if is_displaced && displaced_by.borrow().is_none() {
-            error!(
-                server = sender.name,
-                address = %sender.rpc,
-                "this server has lost its data, and its cluster still runs; it stops serving. \
-                 Delete its data directory, and start it with retry_join and without bootstrap"
-            );
-            displaced_by.send_replace(Some(sender.rpc));
+            && let Some(cluster) = self.statements.other_cluster_of(sender.raft_id)
+            && displaces(rows, &self.members.rows(), local)
+        {
+            self.outputs.displacement.set(ForeignServer {
+                node: sender.name.clone(),
+                address: sender.rpc.to_string(),
+                cluster,
+            });
         }
     }
 
