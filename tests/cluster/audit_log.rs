@@ -67,9 +67,16 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
         (
             known,
             "PUT",
-            "/v1/kv/a?cas=9&hunter2",
+            "/v1/kv/a?cas=9",
             "hunter2",
             "/v1/kv/ a [\"cas\"] 200 conflict",
+        ),
+        (
+            known,
+            "PUT",
+            "/v1/kv/a?cas=9&hunter2",
+            "hunter2",
+            "/v1/kv/ a [\"cas\"] 400 refused",
         ),
         (known, "GET", "/v1/kv/?recurse", "", ""),
         (known, "GET", "/v1/kv/missing", "", ""),
@@ -163,7 +170,7 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
         (&at_agent[0]["accessor"], &at_agent[0]["caller"]),
         (&token["AccessorID"], &json!("127.0.0.1"))
     );
-    assert_eq!(at_agent[3]["accessor"], Value::Null);
+    assert_eq!(at_agent[4]["accessor"], Value::Null);
     let operations = json!([
         "kv set t",
         "kv delete-tree old/",

@@ -47,7 +47,7 @@ fn a_file_beyond_a_limit_is_refused_at_once() {
     std::fs::write(file("deep.toml"), format!("x = {}", nested("[", "]", 200)))
         .expect("a file can be written");
     for (arguments, name, limit) in [
-        (&["validate"][..], "long.hcl", "at most 16777216"),
+        (&["validate"][..], "long.hcl", "larger than 16777216 bytes"),
         (&["validate"], "deep.hcl", "64 levels"),
         (&["validate"], "deep.json", "127 levels"),
         (&["validate"], "deep.toml", "80 levels"),
