@@ -29,7 +29,7 @@ mod weight;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-pub(crate) use call_log::{CallLog, CallRecord, EndedCall, PendingCall, Period};
+pub(crate) use call_log::{CallLog, CallRecord, DeferredCall, EndedCall, PendingCall, Period};
 pub(crate) use clients::ClientId;
 pub use clock::Clock;
 pub use ejection::Ejection;

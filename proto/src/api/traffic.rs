@@ -11,7 +11,7 @@ mod route;
 
 pub use containers::{CONTAINER_TEXT_MAX, CONTAINERS_MAX, ContainerHost, RefusedContainer};
 pub use failures::{FAILURES_MAX, FailureCount};
-pub use process::{ProcessExit, ProcessLife};
+pub use process::{KnownProcess, ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,9 @@ pub struct TrafficSummary {
     pub process: String,
     /// The time in which the calls were made, in milliseconds.
     pub period_ms: u32,
+    /// Whether the process ends, and makes no further calls.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub last: bool,
     /// Whether the process divides its calls as the steps of releases say.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows_releases: bool,
@@ -235,7 +238,8 @@ pub struct ServedCalls {
     pub calls: ServiceCalls,
 }
 
-/// The calls to one service.
+/// The calls to one service. A call with retries counts once, with the result of its last attempt.
+/// Only `Endpoints`, `Retried` and `Samples` have its other attempts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -243,9 +247,9 @@ pub struct ServedCalls {
 pub struct ServiceCalls {
     /// The service.
     pub service: String,
-    /// Attempts at its endpoints, and calls that found no endpoint.
+    /// The calls that have begun, also those that found no endpoint.
     pub calls: u64,
-    /// The HTTP attempts that have ended, whereas `Calls` counts those that have begun.
+    /// The HTTP calls that have ended, whereas `Calls` counts those that have begun.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended: Option<u64>,
     /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection,
@@ -267,6 +271,12 @@ pub struct ServiceCalls {
         deserialize_with = "null_as_empty"
     )]
     pub failures: Vec<FailureCount>,
+    /// The failed attempts that a retry has followed, in the same form.
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_empty"
+    )]
+    pub retried: Vec<FailureCount>,
     /// The calls by route; at most 24 rows, and 128 in a summary.
     #[serde(
         skip_serializing_if = "Vec::is_empty",
@@ -301,13 +311,13 @@ pub struct RouteCalls {
     /// The method and the path without its values, such as `GET /users/*`. Empty for the routes
     /// that found no row.
     pub route: String,
-    /// The attempts that have ended.
+    /// The calls that have ended.
     pub calls: u64,
-    /// The attempts that failed.
+    /// The calls that failed.
     pub errors: u64,
-    /// The attempts that timed out or were cancelled before the response.
+    /// The calls that timed out or were cancelled before the response.
     pub unanswered: u64,
-    /// Timed attempts by duration, in the buckets of the service's `Durations`.
+    /// Timed calls by duration, in the buckets of the service's `Durations`.
     pub durations: Durations,
     /// The same, as pairs of a bucket and its calls. Bucket N begins at 16 × 2^(N/8) microseconds.
     #[serde(
@@ -324,7 +334,7 @@ pub struct RouteCalls {
     /// The geometric mean of the times to a response that is no error, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub typical_us: Option<u32>,
-    /// The attempts with status 401 or 403. These and the next two are no `Errors`.
+    /// The calls with status 401 or 403. These and the next two are no `Errors`.
     #[serde(skip_serializing_if = "is_zero")]
     pub forbidden: u64,
     /// Those with status 404.
@@ -333,7 +343,7 @@ pub struct RouteCalls {
     /// Those with another status of 4xx.
     #[serde(skip_serializing_if = "is_zero")]
     pub invalid: u64,
-    /// The attempts with status 302, 303 or 307.
+    /// The calls with status 302, 303 or 307, or a permanent redirect to the same route.
     #[serde(skip_serializing_if = "is_zero")]
     pub redirected: u64,
     /// The part of `Unanswered` that the caller has cancelled.
@@ -380,7 +390,7 @@ fn is_zero(count: &u64) -> bool {
 }
 
 impl RouteCalls {
-    /// The attempts that have neither failed nor got a status of 4xx.
+    /// The calls that have neither failed nor got a status of 4xx.
     #[must_use]
     pub fn good(&self) -> u64 {
         let others = [

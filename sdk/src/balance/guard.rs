@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::endpoint::{
-    CallLabel, CallRecord, Class, Endpoint, EndpointKey, EndpointStats, Expected, Failure,
-    LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall,
+    CallLabel, CallRecord, Class, DeferredCall, Endpoint, EndpointKey, EndpointStats, Expected,
+    Failure, LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall,
 };
 use crate::error::Rejection;
 use crate::snapshot::Member;
@@ -39,6 +39,9 @@ pub struct PickGuard {
     pub(crate) label: CallLabel,
     /// Whether a call is known to have begun. An application does not say so.
     is_used: bool,
+    /// Set during [`Self::deferring`], which then takes the outcome from the next field.
+    is_deferring: bool,
+    deferred: Option<DeferredCall>,
     /// Set when another attempt of the same call has its response.
     is_superseded: Option<Arc<AtomicBool>>,
     /// The address of the endpoint's host name that has the call. It gets the same outcome.
@@ -80,6 +83,8 @@ impl PickGuard {
             pending: None,
             label: CallLabel::default(),
             is_used: false,
+            is_deferring: false,
+            deferred: None,
             is_superseded: None,
             address: None,
             listeners: AssertUnwindSafe(Vec::new()),
@@ -231,7 +236,8 @@ impl PickGuard {
             Some(failure) => failure.class().is_some_and(|class| class < Class::Silent),
         };
         self.record_duration(is_response);
-        self.stats().record_end(failure, &self.label);
+        let ended = self.stats().record_end(failure, &self.label);
+        self.deferred = ended.filter(|_| self.is_deferring);
         self.label.record.is_logged = true;
         for listener in self.listeners.iter_mut() {
             listener.ended(failure);
@@ -240,6 +246,19 @@ impl PickGuard {
             address.label.record.client = self.label.record.client;
             address.end(failure);
         }
+    }
+
+    /// Lets `record` record an outcome. A bad one counts for the endpoint at once, but for the call
+    /// only when the second result is dropped, since a retry may follow.
+    #[inline]
+    pub(crate) fn deferring<T>(
+        &mut self,
+        record: impl FnOnce(&mut Self) -> T,
+    ) -> (T, Option<DeferredCall>) {
+        self.is_deferring = true;
+        let result = record(self);
+        self.is_deferring = false;
+        (result, self.deferred.take())
     }
 
     /// Records that the connection broke.
@@ -322,7 +341,7 @@ impl PickGuard {
             let has_response = matches!(self.progress, Progress::Answered { .. });
             self.record_duration(is_response);
             if has_response {
-                self.stats().log_response(None, &self.label);
+                self.stats().log_success(&self.label);
             }
             return;
         };

@@ -23,7 +23,7 @@ use super::plan::{CallPlan, CallTarget};
 use super::response_end::record_response;
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
-use crate::endpoint::{EndpointKey, EndpointStats, Outcome};
+use crate::endpoint::{DeferredCall, EndpointKey, EndpointStats, Outcome};
 use crate::error::{Attempt, Cause, Reason, Rejection};
 use crate::load::{self, Undelivered};
 use crate::net::{
@@ -74,6 +74,8 @@ pub(super) struct AttemptResponse<B, C: Connection> {
     pub(super) is_capacity_refusal: bool,
     pub(super) awaited: Awaited,
     pub(super) resent: Resent,
+    /// Its entry for the traffic summaries, if the response is a bad one.
+    pub(super) deferred: Option<DeferredCall>,
     pub(super) begun: Instant,
 }
 
@@ -86,6 +88,7 @@ pub(super) struct FailedAttempt<B> {
     pub(super) resent: Resent,
     pub(super) key: EndpointKey,
     pub(super) attempt: Attempt,
+    pub(super) deferred: Option<DeferredCall>,
     /// The request, if it may be sent again.
     pub(super) request: Option<BoxedRequest<B>>,
 }
@@ -508,11 +511,10 @@ impl<T> AttemptSettings<'_, T> {
 
         // A capacity refusal says nothing about the health of the endpoint.
         let is_capacity_refusal = self.is_bounded && load::is_refusal(&sent.response);
-        let awaited = if is_capacity_refusal {
-            Awaited::Nothing
+        let (awaited, deferred) = if is_capacity_refusal {
+            (Awaited::Nothing, None)
         } else {
-            self.classifier
-                .judge(&sent.response, sent.undelivered, &mut picked)
+            picked.deferring(|it| self.classifier.judge(&sent.response, sent.undelivered, it))
         };
 
         // A copy that was made for a refusal must not be used to repeat a delivered request.
@@ -527,6 +529,7 @@ impl<T> AttemptSettings<'_, T> {
             is_capacity_refusal,
             awaited,
             resent,
+            deferred,
             begun: open.begun,
         }
     }
@@ -545,18 +548,19 @@ impl<T> AttemptSettings<'_, T> {
 
         // The body of a request may itself come from a connection that was refused.
         let rejection = Rejection::of(&*failure.cause).filter(|_| reason != Reason::Request);
-        match (rejection, failure.outcome) {
+        let ((), deferred) = picked.deferring(|picked| match (rejection, failure.outcome) {
             (Some(rejection), _) => picked.record_rejection(rejection),
-            (None, Some(outcome)) => record_failure(&mut picked, outcome, reason),
+            (None, Some(outcome)) => record_failure(picked, outcome, reason),
             // Dropping the guard counts the call as unanswered.
             (None, None) if reason == Reason::Deadline => {}
             (None, None) => picked.expect_no_response(),
-        }
+        });
 
         // A second send is listed as an attempt of its own, which begins when the first one ends.
         let begun = open.begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
         Box::new(FailedAttempt {
             resent,
+            deferred,
             key: picked.key(),
             attempt: self
                 .plan

@@ -19,7 +19,7 @@ use super::reported;
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::PickGuard;
-use crate::endpoint::{EndpointKey, Outcome};
+use crate::endpoint::{DeferredCall, EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
 use crate::retry::{ATTEMPT, may_try_another, repeats_max};
 use crate::route::CallView;
@@ -46,6 +46,8 @@ pub(crate) struct AttemptLog<'a> {
     /// The endpoints that are not picked again.
     tried: Vec<EndpointKey>,
     failed: Vec<Attempt>,
+    /// The last of them, which is the result of the call unless another attempt begins.
+    deferred: Option<DeferredCall>,
     /// Why the last attempt failed.
     reason: Reason,
     /// Whether the last failed attempt may have caused work at an application.
@@ -118,6 +120,7 @@ impl<'a> AttemptLog<'a> {
             unsent: 0,
             tried: plan.pick_request.tried().to_vec(),
             failed: Vec::new(),
+            deferred: None,
             // This stays the reason if the first pick finds nothing.
             reason: Reason::NoEndpoint,
             was_delivered: false,
@@ -376,7 +379,12 @@ impl<'a> AttemptLog<'a> {
 impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: Box<PickGuard>) -> OpenAttempt {
+        self.supersede();
         picked.begin_call(self.plan.record);
+        if self.begun > 0 {
+            let earlier_us = self.plan.begun.elapsed().as_micros();
+            picked.label.record.earlier_us = earlier_us.try_into().unwrap_or(u32::MAX);
+        }
         picked.expect(self.plan.expected);
         if self.plan.record.is_marked && picked.stats().report_mark().is_none() {
             let snapshot = self.target.balancer.snapshot();
@@ -469,11 +477,30 @@ impl<'a> AttemptLog<'a> {
         reason: Reason,
         cause: Cause,
     ) {
-        match Rejection::of(&*cause) {
-            Some(rejection) => attempt.picked.record_rejection(rejection),
-            None => record_failure(&mut attempt.picked, outcome, reason),
-        }
+        let rejection = Rejection::of(&*cause);
+        let ((), deferred) = attempt.picked.deferring(|picked| match rejection {
+            Some(rejection) => picked.record_rejection(rejection),
+            None => record_failure(picked, outcome, reason),
+        });
+        self.defer(deferred);
         self.note(&attempt, reason, cause);
+    }
+
+    /// Keeps the outcome of an attempt from the traffic summaries until it is known whether the call
+    /// goes on.
+    pub(super) fn defer(&mut self, outcome: Option<DeferredCall>) {
+        if outcome.is_some() {
+            self.supersede();
+            self.deferred = outcome;
+        }
+    }
+
+    /// Notes that the last failed attempt is not the result of the call.
+    #[inline]
+    fn supersede(&mut self) {
+        if let Some(attempt) = self.deferred.take() {
+            attempt.retried();
+        }
     }
 
     /// Records a failed attempt without an outcome for the endpoint.
@@ -542,6 +569,11 @@ impl<'a> AttemptLog<'a> {
     /// Ends a failed call, and describes every attempt and the state of the catalog.
     #[cold]
     pub(crate) fn take_error(&mut self) -> Box<CallError> {
+        // The plan logs these two itself.
+        if matches!(self.reason, Reason::NoEndpoint | Reason::Overloaded) {
+            self.supersede();
+        }
+        self.deferred = None;
         self.plan.failed(self.reason);
 
         let balancer = self.target.balancer;

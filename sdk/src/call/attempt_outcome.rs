@@ -65,6 +65,7 @@ pub(super) fn evaluate<B, C: Connection>(
         && let Some(copy) = response.sent.copy.take()
     {
         record_retryable_response(&response, log);
+        log.defer(response.deferred.take());
         return AttemptOutcome::RetryableResponse(response, copy);
     }
     AttemptOutcome::Final(response)
@@ -182,6 +183,7 @@ fn evaluate_failure<B, C: Connection>(
     permit: Option<&Permit>,
 ) -> AttemptOutcome<B, C> {
     let reason = failed.attempt.reason;
+    log.defer(failed.deferred);
 
     // A timeout is a sign of overload, at which the concurrency limit backs off.
     if matches!(reason, Reason::Timeout | Reason::Deadline)

@@ -66,7 +66,7 @@ impl ResponseClassifier {
     ) -> Awaited {
         let status = response.status();
         let headers = response.headers();
-        picked.label.record.status = Some(status.as_u16());
+        picked.label.record.respond(status, headers);
 
         // A sidecar that cannot reach its application counts like a refused connection.
         if undelivered.is_some_and(|why| why.outcome() == Outcome::ConnectFailed) {

@@ -64,7 +64,7 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
     };
     let mut second = pin!(unbounded.run(log.begin(picked), hedge.request));
 
-    let (earlier, is_from_hedge) = tokio::select! {
+    let (mut earlier, is_from_hedge) = tokio::select! {
         result = &mut first => (result, false),
         result = &mut second => (result, true),
     };
@@ -76,7 +76,14 @@ pub(super) async fn run<B: RequestBody, T: Transport<B>>(
         return earlier;
     }
 
-    // The other attempt may still succeed.
+    // The other attempt may still succeed, and its outcome is that of the call.
+    let deferred = match &mut earlier {
+        Ok(response) => response.deferred.take(),
+        Err(failed) => failed.deferred.take(),
+    };
+    if let Some(attempt) = deferred {
+        attempt.retried();
+    }
     let later = if is_from_hedge {
         first.await
     } else {
@@ -123,6 +130,7 @@ fn keep_one<B, C: Connection>(
             later
         }
         (Ok(earlier), Err(failed)) => {
+            log.defer(failed.deferred);
             log.record(failed.key, failed.attempt);
             Ok(earlier)
         }

@@ -184,7 +184,7 @@ impl ServedCall {
     #[inline]
     pub fn answered<B>(&mut self, response: &Response<B>) {
         self.pending = None;
-        self.record.status = Some(response.status().as_u16());
+        self.record.respond(response.status(), response.headers());
         self.record.took_us = self.elapsed_us();
         if self.progress == Progress::Failed {
             return;

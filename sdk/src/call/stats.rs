@@ -94,13 +94,6 @@ impl CallStats {
         }
     }
 
-    /// Returns the number of calls that found no endpoint, or none below its limits. The counters
-    /// of endpoints lack these.
-    pub(crate) fn without_endpoint(&self) -> u64 {
-        let counts = self.counts();
-        counts.failed(Reason::NoEndpoint) + counts.failed(Reason::Overloaded)
-    }
-
     pub(super) fn begin(&self) {
         self.calls.fetch_add(1, Relaxed);
     }

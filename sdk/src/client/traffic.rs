@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use self::delivery::Delivery;
 use self::limits::limit_size;
 use self::served::add_served;
-use crate::call::{CallStats, ServedLog};
+use crate::call::ServedLog;
 use crate::config::ClientBuilder;
 use crate::endpoint::{EjectionState, EndpointKey, Period};
 use crate::registration::Mark;
@@ -49,7 +49,6 @@ pub(super) struct Traffic {
     pub(super) marks_requests: Arc<AtomicBool>,
     /// The node on which the client registers, if its settings name one.
     node: Option<String>,
-    service_baselines: Mutex<Vec<ServiceBaseline>>,
     servers: Mutex<Vec<Weak<ServedLog>>>,
     /// The state of the edge whose calls this client makes.
     edge: Mutex<Option<EdgeState>>,
@@ -59,13 +58,6 @@ pub(super) struct Traffic {
     /// Asks for the last summary, and says that it has been sent.
     ending: CancellationToken,
     ended: CancellationToken,
-}
-
-/// Counters of a service, with their values at the last summary.
-struct ServiceBaseline {
-    service: String,
-    totals: Weak<CallStats>,
-    without_endpoint: u64,
 }
 
 /// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that
@@ -143,17 +135,6 @@ impl Traffic {
         }
     }
 
-    /// Includes counters in the summaries for as long as they exist.
-    pub(super) fn add(&self, service: &str, totals: Weak<CallStats>) {
-        let mut service_baselines = self.service_baselines.lock();
-        service_baselines.retain(|baseline| baseline.totals.strong_count() > 0);
-        service_baselines.push(ServiceBaseline {
-            service: service.to_owned(),
-            totals,
-            without_endpoint: 0,
-        });
-    }
-
     /// Sends the registry a periodic summary of this client's calls, for the console and `callboard
     /// top`. Runs until [`Self::finish`]. `snapshots` returns the current snapshot of every
     /// watched service.
@@ -195,6 +176,7 @@ impl Traffic {
 
             let mut summary = self.summarize(&snapshots(), &mut baselines);
             summary.process.clone_from(&process_id);
+            summary.last = is_last;
             summary.period_ms = u32::try_from(period_start.elapsed().as_millis())
                 .unwrap_or(u32::MAX)
                 .max(1);
@@ -218,7 +200,7 @@ impl Traffic {
             let has_state =
                 summary.clock.is_some() || summary.edge.is_some() || summary.life.is_some();
             let is_idle = !has_calls && !has_state;
-            let is_still_idle = (last_period_was_idle || is_last) && is_idle;
+            let is_still_idle = last_period_was_idle && is_idle;
             last_period_was_idle = is_idle;
             if !is_still_idle || delivery.is_forbidden() {
                 delivery.deliver(&api, summary).await;
@@ -276,17 +258,12 @@ impl Traffic {
                 .report_growth(snapshot, period, report);
         }
 
-        // Add what is counted per service and not per endpoint: the histogram of durations, and the
-        // calls that found no endpoint.
         for (mut report, marks, in_flight) in services.into_values() {
-            for baseline in self.service_baselines.lock().iter_mut() {
-                baseline.report_growth(&mut report);
-            }
-
             // A call is counted when it begins, and its failure when it ends. So a period can have
             // failures without any new call.
-            let has_ended_calls =
-                report.errors + report.unanswered > 0 || !report.routes.is_empty();
+            let has_ended_calls = report.errors + report.unanswered > 0
+                || !report.routes.is_empty()
+                || !report.retried.is_empty();
             let has_response = report.endpoints.iter().any(|row| row.typical_us.is_some());
             report.waiting = (1..=in_flight).contains(&report.calls)
                 && !(has_ended_calls
@@ -330,6 +307,9 @@ fn add_details(period: Period, snapshot: &Snapshot, service: &mut ServiceCalls) 
     for row in period.failures {
         row.add_to(&mut service.failures);
     }
+    for row in period.retried {
+        row.add_to(&mut service.retried);
+    }
 
     for row in period.routes {
         match service
@@ -367,23 +347,6 @@ fn add_details(period: Period, snapshot: &Snapshot, service: &mut ServiceCalls) 
     }
 }
 
-impl ServiceBaseline {
-    /// Adds the growth of the counters to `report` and stores the new baseline, if `report` is for
-    /// the same service.
-    fn report_growth(&mut self, report: &mut ServiceCalls) {
-        if !self.service.eq_ignore_ascii_case(&report.service) {
-            return;
-        }
-        let Some(totals) = self.totals.upgrade() else {
-            return;
-        };
-
-        let failed = increase(&mut self.without_endpoint, totals.without_endpoint());
-        report.calls += failed;
-        report.errors += failed;
-    }
-}
-
 impl WatchBaseline {
     /// Adds the calls to the endpoints of one watch to `service`, its part of the traffic summary:
     /// the totals, and a row for each endpoint with something to report.
@@ -409,6 +372,10 @@ impl WatchBaseline {
         let mut bad_calls = std::mem::take(&mut period.bad_calls);
         let mut times = std::mem::take(&mut period.times);
         let abandoned = std::mem::take(&mut period.abandoned);
+        let retries = period.retries;
+        service.calls += period.without_endpoint;
+        service.errors += period.ended.errors;
+        service.unanswered += period.ended.unanswered;
         add_details(period, snapshot, service);
 
         let mut rows = Vec::new();
@@ -434,6 +401,8 @@ impl WatchBaseline {
             }
         }
 
+        service.calls = service.calls.saturating_sub(retries);
+
         // Only the first rows fit into a summary, so put the most important first: ejected
         // endpoints, then those with the most failures, then those with the most calls.
         rows.sort_unstable_by_key(|(row, _)| {
@@ -452,8 +421,8 @@ impl WatchBaseline {
 }
 
 impl EndpointBaseline {
-    /// Writes the calls to an endpoint since the last summary into `row`, and adds them to the
-    /// totals of `service`. The counters have the `abandoned` calls as unanswered.
+    /// Writes the attempts at an endpoint since the last summary into `row`, and adds them to the
+    /// calls of `service`. The counters have the `abandoned` calls as unanswered.
     fn report_growth(
         &mut self,
         member: &Member,
@@ -472,8 +441,6 @@ impl EndpointBaseline {
         row.unanswered =
             increase(&mut self.unanswered, stats.unanswered()).saturating_sub(abandoned);
         service.calls += row.calls + refusals;
-        service.errors += row.errors + refusals;
-        service.unanswered += row.unanswered;
 
         // In a summary, a missing number of bad calls means that of the failed ones.
         let failed = row.errors + row.unanswered;

@@ -136,11 +136,7 @@ impl WatchedServices {
             calls.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
 
-        Arc::clone(calls.entry(key).or_insert_with_key(|(service, _)| {
-            let stats = Arc::new(CallStats::default());
-            base.traffic.add(service, Arc::downgrade(&stats));
-            stats
-        }))
+        Arc::clone(calls.entry(key).or_default())
     }
 
     /// Returns the counters of all calls.

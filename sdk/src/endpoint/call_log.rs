@@ -5,6 +5,7 @@
 //! A call that ends is appended to a batch of its thread, without an allocation or a contended
 //! lock. A full batch is added to the `tally`, which `client::traffic` takes for each summary.
 
+mod deferred_call;
 mod ended_call;
 mod endpoint_times;
 mod route_row;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use callboard_proto::api::traffic::{ComparedService, Connections, route_matches};
 
+pub(crate) use deferred_call::DeferredCall;
 pub(crate) use ended_call::{CallRecord, EndedCall};
 pub(crate) use endpoint_times::PendingCall;
 pub use route_tree::RouteTree;
@@ -165,12 +167,14 @@ pub struct OpenConnection {
     is_call: AtomicBool,
     /// Since when a caller waits for bytes, or 0. None at a server, because only callers report that.
     waits_since_us: Option<AtomicU64>,
+    clock: Clock,
 }
 
 impl OpenConnection {
     /// A connection of a caller, whose pick has counted it as a call.
-    pub(crate) fn of_caller(log: &Arc<CallLog>) -> Self {
+    pub(crate) fn of_caller(log: &Arc<CallLog>, clock: &Clock) -> Self {
         let mut connection = Self::of_server(Arc::clone(log));
+        connection.clock = clock.clone();
         *connection.is_call.get_mut() = true;
         connection.waits_since_us = Some(AtomicU64::new(0));
         connection
@@ -184,6 +188,7 @@ impl OpenConnection {
             log,
             is_call: AtomicBool::new(false),
             waits_since_us: None,
+            clock: Clock::process(),
         }
     }
 
@@ -198,7 +203,7 @@ impl OpenConnection {
             && bytes > 0
         {
             self.log.waiting.fetch_add(1, Relaxed);
-            since_us.store(Clock::process().micros().max(1), Relaxed);
+            since_us.store(self.clock.micros().max(1), Relaxed);
         }
     }
 
@@ -221,7 +226,7 @@ impl OpenConnection {
             return false;
         }
 
-        let waited_us = Clock::process().micros().saturating_sub(since_us);
+        let waited_us = self.clock.micros().saturating_sub(since_us);
         self.log.waited_us.fetch_add(waited_us, Relaxed);
         self.log.waiting.fetch_sub(1, Relaxed);
         true

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use http::HeaderValue;
 
-use super::call_log::{CallRecord, EndedCall, OpenConnection, PendingCall};
+use super::call_log::{CallRecord, DeferredCall, EndedCall, OpenConnection, PendingCall};
 use super::failure::{Class, Failure};
 use super::history::History;
 use super::load_table::{Cell, LoadTable};
@@ -348,7 +348,8 @@ impl EndpointStats {
     /// Counts a call that was cancelled before its response.
     pub(crate) fn count_cancelled(&self, label: &CallLabel) {
         self.counts.cancelled.fetch_add(1, Relaxed);
-        self.log_failure(Failure::Cancelled, label);
+        let call = self.failed_call(Failure::Cancelled, label);
+        self.shared().calls.add(call);
     }
 
     /// See [`super::CallLog::pending`].
@@ -361,7 +362,7 @@ impl EndpointStats {
 
     /// Counts a raw connection to the endpoint as open.
     pub(crate) fn open_connection(&self) -> OpenConnection {
-        OpenConnection::of_caller(&self.shared().calls)
+        OpenConnection::of_caller(&self.shared().calls, self.clock())
     }
 
     /// Returns the value that marks a request to the endpoint as reported.
@@ -369,20 +370,20 @@ impl EndpointStats {
         self.shared().mark.get()?.as_ref()
     }
 
-    /// Logs a call that does not count as failed, although it may have a status such as 404.
+    /// Logs a call that has got a good response.
     #[inline]
-    pub(crate) fn log_response(&self, failure: Option<Failure>, label: &CallLabel) {
+    pub(crate) fn log_success(&self, label: &CallLabel) {
         // Without a route, the counters say all about a success.
-        if failure.is_some() || !label.record.route.is_empty() {
-            self.shared().calls.add(self.ended_call(failure, label));
+        if !label.record.route.is_empty() {
+            self.shared().calls.add(self.ended_call(None, label));
         }
     }
 
-    fn log_failure(&self, failure: Failure, label: &CallLabel) {
-        self.shared().calls.add(EndedCall {
+    fn failed_call(&self, failure: Failure, label: &CallLabel) -> EndedCall {
+        EndedCall {
             is_failed: true,
             ..self.ended_call(Some(failure), label)
-        });
+        }
     }
 
     #[inline]
@@ -407,41 +408,48 @@ impl EndpointStats {
 
     /// Records how a call ended; takes effect at once, for every clone and every snapshot.
     pub fn record(&self, outcome: Outcome) {
-        self.record_end(outcome.failure(), &CallLabel::default());
+        drop(self.record_end(outcome.failure(), &CallLabel::default()));
     }
 
-    /// Judges a call, and counts it.
+    /// Judges a call, and counts it. Unless it is a success, it is logged when the result is dropped.
     #[inline]
-    pub(crate) fn record_end(&self, failure: Option<Failure>, label: &CallLabel) {
+    pub(crate) fn record_end(
+        &self,
+        failure: Option<Failure>,
+        label: &CallLabel,
+    ) -> Option<DeferredCall> {
         let Some(failure) = failure else {
             self.add_to_history(Class::Good, label);
             self.note_success();
-            self.log_response(None, label);
-            return;
+            self.log_success(label);
+            return None;
         };
+        let log = &self.shared().calls;
 
         // A refusal by Callboard itself has no class, and says nothing about the endpoint.
         if let Some(class) = failure.class() {
-            let is_intended = self.shared().calls.is_intended(failure, &label.record);
+            let is_intended = log.is_intended(failure, &label.record);
             if is_intended {
                 self.add_to_history(Class::Good, label);
                 self.note_success();
             }
             let counts_as_failure = !is_intended && self.judge(failure, class, label);
             if !counts_as_failure {
-                self.log_response(Some(failure), label);
-                return;
+                return Some(DeferredCall::new(
+                    log,
+                    self.ended_call(Some(failure), label),
+                ));
             }
         }
 
         match failure {
             // The guard counts these, because not every cancelled call is judged.
-            Failure::Cancelled => return,
+            Failure::Cancelled => return None,
             Failure::Timeout => self.counts.timeouts.fetch_add(1, Relaxed),
             _ if failure.class().is_none() => self.counts.refused.fetch_add(1, Relaxed),
             _ => self.counts.errors.fetch_add(1, Relaxed),
         };
-        self.log_failure(failure, label);
+        Some(DeferredCall::new(log, self.failed_call(failure, label)))
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {

@@ -469,6 +469,7 @@ fn accept_or_retry<K: Keep<T>, T, R>(
     if let Some(copy) = copy
         && let Some(pick) = pick_for_retry::<K, _>(plan, attempts, &attempt, &mut response)
     {
+        attempt.picked.label.record.is_retried = true;
         match K::undelivered(&response) {
             Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
             // `keep` is called here only to judge the response.

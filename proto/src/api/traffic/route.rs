@@ -80,6 +80,19 @@ impl CallRoute {
         self.is_exact
     }
 
+    /// Returns whether a request for `path` with the same method has this route too.
+    #[must_use]
+    pub fn has_path(&self, path: &str) -> bool {
+        let own = self.to_string();
+        let Some((method, _)) = own.split_once(' ') else {
+            return false;
+        };
+
+        // The pattern of a router also has `*` for values that look like names.
+        let other = Self::new(method, path);
+        other == *self || self.is_exact && route_matches(&own, &other.to_string())
+    }
+
     /// Returns whether this is the route of a call without a request.
     #[inline]
     #[must_use]

@@ -88,6 +88,7 @@ pub(super) fn keep_totals(summary: &mut TrafficSummary) {
     for calls in &mut summary.services {
         calls.endpoints.clear();
         calls.failures.clear();
+        calls.retried.clear();
         calls.routes.clear();
         calls.samples.clear();
         calls.connections = None;

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard_proto::api::traffic::{CallRoute, ComparedService, TrafficSummary};
 use http::{HeaderMap, StatusCode};
@@ -11,7 +12,7 @@ use super::limits::limit_size;
 use super::{Traffic, WatchBaseline};
 use crate::balance::PickGuard;
 use crate::call::head_failure;
-use crate::endpoint::CallRecord;
+use crate::endpoint::{CallRecord, OpenConnection};
 use crate::snapshot::Snapshot;
 
 /// Turns the calls to some snapshots into summaries.
@@ -22,19 +23,31 @@ pub struct SimulatedReporter {
 }
 
 impl SimulatedReporter {
-    /// Makes a pick the call of a route.
-    pub fn begin(picked: &mut PickGuard, method: &str, path: &str) {
+    /// Makes a pick the attempt of a call to a route, which has waited for `earlier` attempts.
+    pub fn begin(picked: &mut PickGuard, method: &str, path: &str, earlier: Duration) {
         picked.begin_call(CallRecord {
             route: CallRoute::new(method, path),
+            earlier_us: earlier.as_micros().try_into().unwrap_or(u32::MAX),
             is_marked: true,
             ..CallRecord::default()
         });
     }
 
-    /// Ends a call with a response.
-    pub fn respond(mut picked: PickGuard, status: StatusCode) {
-        picked.label.record.status = Some(status.as_u16());
-        picked.end(head_failure(status, &HeaderMap::new(), false));
+    /// Makes a pick a raw connection.
+    pub fn connect(picked: &mut PickGuard) -> OpenConnection {
+        picked.begin_call(CallRecord::default());
+        picked.open_connection()
+    }
+
+    /// Notes that another attempt will follow.
+    pub fn retry(picked: &mut PickGuard) {
+        picked.label.record.is_retried = true;
+    }
+
+    /// Ends an attempt with a response.
+    pub fn respond(mut picked: PickGuard, status: StatusCode, headers: &HeaderMap) {
+        picked.label.record.respond(status, headers);
+        picked.end(head_failure(status, headers, false));
     }
 
     /// Returns the calls since the last summary, without a caller, a process and a period.

@@ -44,13 +44,13 @@ impl RouteRow {
         }
 
         counts.calls += 1;
-        let Some(status) = call.record.status else {
+        if call.record.status.is_none() {
             return;
-        };
-        let took_us = call.record.took_us;
+        }
+        let took_us = call.record.waited_us();
         counts.durations[BOUNDS_US.partition_point(|bound| *bound < took_us.into())] += 1;
         if is_good {
-            counts.redirected += u64::from(matches!(status, 302 | 303 | 307));
+            counts.redirected += u64::from(call.record.is_redirected);
             self.good.add(took_us);
         } else {
             self.bad.add(took_us);

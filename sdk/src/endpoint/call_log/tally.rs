@@ -35,6 +35,8 @@ pub(super) struct Tally {
     pub(super) times: Option<EndpointTimes>,
     abandoned: HashMap<u32, u64>,
     refused: u64,
+    retries: u64,
+    without_endpoint: u64,
     marked: u64,
     unmarked: u64,
 }
@@ -46,6 +48,7 @@ struct CauseRow {
     cause: Failure,
     route: CallRoute,
     failed: u64,
+    retried: u64,
     bad: u64,
 }
 
@@ -54,6 +57,7 @@ struct CauseRow {
 pub(crate) struct Period {
     pub(crate) routes: Vec<RouteCalls>,
     pub(crate) failures: Vec<FailureCount>,
+    pub(crate) retried: Vec<FailureCount>,
     pub(crate) bad_calls: HashMap<u32, Vec<FailureCount>>,
     pub(crate) times: HashMap<u32, Vec<RouteTimes>>,
     pub(crate) samples: Vec<(Option<u32>, CallSample)>,
@@ -63,10 +67,15 @@ pub(crate) struct Period {
     /// The requests that told their servers that the caller reports them, and the others.
     pub(crate) marked: u64,
     pub(crate) unmarked: u64,
+    /// All calls that have ended over HTTP, and the others that have failed.
+    pub(crate) ended: RouteCalls,
+    /// The attempts that another has followed, and the calls that found no endpoint. By these the
+    /// calls differ from the attempts that endpoints count.
+    pub(crate) retries: u64,
+    pub(crate) without_endpoint: u64,
 
     // The rest is for servers, which have no statistics of endpoints.
     pub(crate) begun: u64,
-    pub(crate) ended: RouteCalls,
     /// The errors that an intention or a limit caused.
     pub(crate) refused: u64,
     pub(crate) mean_us: Option<u32>,
@@ -93,24 +102,13 @@ impl Tally {
                     .or_default() += 1;
                 return;
             }
-
-            if !call.is_failed && call.record.status.is_some() {
-                self.usual
-                    .responded(call.record.route, call.record.took_us, call.ended_ms);
-            }
-            self.route_row(call.record.route).count(&call);
-
-            if let (Some(times), Some(endpoint)) = (&mut self.times, call.endpoint)
-                && call.failure.is_none()
-                && call.record.status.is_some()
-            {
-                times.succeeded(endpoint, call.record.route, call.record.took_us);
-            }
         }
 
-        self.all.count(&call);
-        if let Some(cause) = call.cause() {
-            self.refused += u64::from(cause.class().is_none());
+        let is_retried = call.record.is_retried;
+        if is_retried {
+            self.retries += 1;
+        } else {
+            self.count(&call);
         }
 
         if let Some(cause) = call.failure.filter(|_| call.is_failed || call.is_bad()) {
@@ -118,11 +116,37 @@ impl Tally {
                 endpoint: call.endpoint,
                 cause,
                 route: call.record.route,
-                failed: call.is_failed.into(),
+                failed: (call.is_failed && !is_retried).into(),
+                retried: (call.is_failed && is_retried).into(),
                 bad: call.is_bad().into(),
             });
         }
         self.samples.add(&call);
+    }
+
+    /// Counts the result that a caller has seen.
+    fn count(&mut self, call: &EndedCall) {
+        self.all.count(call);
+        self.without_endpoint += u64::from(call.endpoint.is_none());
+        if let Some(cause) = call.cause() {
+            self.refused += u64::from(cause.class().is_none());
+        }
+
+        let record = &call.record;
+        if record.route.is_empty() {
+            return;
+        }
+        self.route_row(record.route).count(call);
+        if call.is_failed || record.status.is_none() {
+            return;
+        }
+
+        self.usual
+            .responded(record.route, record.took_us, call.ended_ms);
+        if let (Some(times), Some(endpoint), None) = (&mut self.times, call.endpoint, call.failure)
+        {
+            times.succeeded(endpoint, record.route, record.took_us);
+        }
     }
 
     fn is_abandoned(&self, call: &EndedCall) -> bool {
@@ -147,6 +171,8 @@ impl Tally {
             unmarked: std::mem::take(&mut self.unmarked),
             abandoned: std::mem::take(&mut self.abandoned),
             refused: std::mem::take(&mut self.refused),
+            retries: std::mem::take(&mut self.retries),
+            without_endpoint: std::mem::take(&mut self.without_endpoint),
             mean_us: all.good.mean_us(),
             geometric_mean_us: all.good.geometric_mean_us(),
             ended: all.finish(),
@@ -173,6 +199,9 @@ impl Tally {
                 |calls| FailureCount::new(row.cause.to_string(), row.route.to_string(), calls);
             if row.failed > 0 {
                 with(row.failed).add_to(&mut period.failures);
+            }
+            if row.retried > 0 {
+                with(row.retried).add_to(&mut period.retried);
             }
             if let Some(endpoint) = row.endpoint.filter(|_| row.bad > 0) {
                 with(row.bad).add_to(period.bad_calls.entry(endpoint).or_default());
@@ -234,6 +263,7 @@ impl Tally {
         match position {
             Some(position) => {
                 self.causes[position].failed += new.failed;
+                self.causes[position].retried += new.retried;
                 self.causes[position].bad += new.bad;
             }
             None => self.causes.push(new),
