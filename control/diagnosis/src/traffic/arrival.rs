@@ -36,6 +36,7 @@ pub fn name_statuses(summary: &mut TrafficSummary) {
         let of_rows = calls
             .failures
             .iter_mut()
+            .chain(&mut calls.retried)
             .chain(of_instances)
             .map(|row| &mut row.cause);
         let of_samples = calls.samples.iter_mut().filter_map(|it| it.cause.as_mut());
@@ -83,11 +84,5 @@ pub(super) fn drop_release_details(summary: &mut TrafficSummary) {
 
     for at in rows_mut(summary).flat_map(|calls| &mut calls.endpoints) {
         at.routes = Vec::new();
-        at.bad_calls.retain(|row| {
-            !matches!(
-                CallStatus::of_cause(&row.cause),
-                Some(CallStatus::Http(301 | 304 | 308))
-            )
-        });
     }
 }

@@ -3,9 +3,10 @@
 //! The calls that a process has made count at once. Those that it has served first wait in the
 //! ledger, which takes out what their callers report too.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
+use callboard_proto::api::traffic::{KnownProcess, TrafficReceipt, TrafficSummary};
 
 use super::arrival::{count_at_end, drop_release_details, rows_mut};
 use super::ledger::Ledger;
@@ -87,6 +88,18 @@ impl Traffic {
         self.processes.watched(now)
     }
 
+    /// The processes that the next leader should expect, by key. `now_s` is in seconds since 1970.
+    #[must_use]
+    pub fn known(&self, now_s: u64, now: Instant) -> BTreeMap<String, KnownProcess> {
+        self.processes.known(now_s, now)
+    }
+
+    /// Takes over one of those from an earlier leader.
+    pub fn expect(&mut self, key: &str, known: &KnownProcess, now_s: u64, now: Instant) {
+        self.processes
+            .expect(key, known, self.interval(), now_s, now);
+    }
+
     /// The services whose applications have lately crashed. `stays_up` says whether a service has a
     /// usable instance that is at least so old.
     pub fn crashes(
@@ -136,7 +149,8 @@ impl Traffic {
     fn settle(&mut self, now: Instant) {
         while let Some(mut settled) = self.ledger.next_settled(now) {
             self.record(&mut settled.summary, settled.arrived);
-            self.table.put_served(settled.summary, settled.due);
+            let held = settled.due - settled.arrived;
+            self.table.put_served(settled.summary, held, settled.due);
         }
         self.processes.sweep(self.interval(), now);
         self.ledger.sweep(self.interval(), now);

@@ -184,7 +184,8 @@ fn outside_failures_are_seen_beside_a_caller_without_marks() {
     leader.served(7, None, &calls("db-1", 110, 10));
     leader.made(10, "web", &calls("db-1", 100, 0));
 
-    assert_eq!(leader.edges(14, "/Rate"), "(outside) 2.0, web 20.0");
+    // They began two seconds after the first calls of the 14 s.
+    assert_eq!(leader.edges(14, "/Rate"), "(outside) 1.71429, web 20.0");
     assert_eq!(leader.edges(14, "/ErrorShare"), "(outside) 1.0, web 0.0");
 }
 
@@ -193,6 +194,7 @@ fn calls_to_an_instance_that_does_not_report_hide_no_others() {
     let mut leader = Leader::new();
     leader.made(5, "web", &raw("db-2", 50, 50));
     leader.served(5, None, &raw("db-1", 5, 5));
+    leader.made(10, "web", &raw("db-2", 50, 50));
     assert_eq!(leader.edges(12, "/Rate"), "(outside) 1.0, web 10.0");
     assert_eq!(leader.edges(12, "/Connections/Open"), "(outside) 5, web 50");
 }
@@ -225,7 +227,9 @@ fn pooled_connections_count_once_and_keep_their_service_listed() {
 fn a_port_for_raw_connections_sees_no_marks() {
     let mut leader = Leader::new();
     leader.served(4, None, &raw("db-1", 2, 2));
-    leader.made(5, "web", &with(calls("db-1", 50, 0), "Marked", json!(true)));
+    let marked = with(calls("db-1", 50, 0), "Marked", json!(true));
+    leader.made(5, "web", &marked);
+    leader.made(10, "web", &marked);
     assert_eq!(leader.edges(12, "/Rate"), "web 10.0");
 }
 
@@ -235,7 +239,9 @@ fn a_plaintext_caller_of_a_strict_service_is_not_also_outside() {
     let refused = with(calls("db-1", 5, 5), "Failures", failures);
     let mut leader = Leader::new();
     leader.served(4, None, &refused);
-    leader.made(5, "web", &with(refused, "Marked", json!(true)));
+    let marked = with(refused, "Marked", json!(true));
+    leader.made(5, "web", &marked);
+    leader.made(10, "web", &marked);
     assert_eq!(leader.edges(12, "/Rate"), "web 1.0");
 }
 

@@ -156,22 +156,21 @@ impl<'a> Diagnosis<'a> {
         chain
     }
 
-    /// The steps that the figures of a service add up: those of its problem, or else the last ones.
+    /// The steps that all figures of a service add up: the present ones, but only those since its
+    /// problem began or ended.
     pub(super) fn span(&self, service: &str) -> Span {
         let callers = self.callers.get(service).into_iter().flatten();
-        let last = callers
-            .map(|calls| calls.pair.total.last())
-            .max()
-            .unwrap_or(0);
-        match self.cases.get(service) {
-            Some(case) if last <= case.finding.episode.last + 1 => {
-                *case.finding.span.start()..=last
-            }
-            Some(case) => {
-                (case.finding.episode.last + 1).max(last.saturating_sub(PRESENT - 1))..=last
-            }
-            None => last.saturating_sub(PRESENT - 1)..=last,
-        }
+        let reported = callers.map(|calls| calls.pair.total.last()).max();
+
+        // The patience is two intervals, if those are longer than usual.
+        let steps = PRESENT.max(self.now.patience / 2);
+        let present = (self.now.step + 1).saturating_sub(steps);
+        let first = match self.cases.get(service).map(|case| &case.finding) {
+            Some(finding) if reported <= Some(finding.episode.last + 1) => *finding.span.start(),
+            Some(finding) => present.max(finding.episode.last + 1),
+            None => present,
+        };
+        first..=self.now.step
     }
 
     /// Finds the dependency that best explains a finding.
@@ -309,6 +308,8 @@ impl<'a> Suspect<'a> {
             is_critical: effect.is_critical,
             caller: Some(caller),
             route: None,
+            also: Vec::new(),
+            is_retried: false,
             episode: effect.episode,
             span,
             present,

@@ -246,6 +246,66 @@ fn a_process_is_missed_unless_it_stops_is_replaced_or_has_no_leader() {
 }
 
 #[test]
+fn a_new_leader_misses_the_same_edges() {
+    let mut world = World::new(1);
+    let report = |world: &mut World, process: &str| {
+        let summary = json!({"Caller": "edge", "Process": process, "PeriodMs": 5000,
+            "Life": {"Watched": true}, "Edge": {"Routes": [{"From": process, "To": "web"}]}});
+        let summary = serde_json::from_value(summary).unwrap();
+        world.traffic.put(summary, |_| true, world.now);
+    };
+    for process in ["gone", "goes", "stays"] {
+        report(&mut world, process);
+    }
+    for _ in 0..10 {
+        world.look("");
+        report(&mut world, "goes");
+        report(&mut world, "stays");
+    }
+
+    let known = world.traffic.known(1000, world.now);
+    for (key, row) in &known {
+        world.traffic.in_term(2).expect(key, row, 1060, world.now);
+    }
+    let missed = |world: &World| {
+        let all = world.traffic.processes(world.now).into_iter();
+        let missed =
+            all.filter_map(|it| Some((it.last_state?.routes.pop()?.from, it.missing_seconds?)));
+        missed.collect::<Vec<_>>()
+    };
+    assert_eq!(missed(&world), [("gone".to_owned(), 110)]);
+
+    for _ in 0..5 {
+        world.look("");
+        report(&mut world, "stays");
+    }
+    assert_eq!(
+        missed(&world),
+        [("goes".to_owned(), 30), ("gone".to_owned(), 135)]
+    );
+}
+
+#[test]
+fn every_broken_route_is_named() {
+    let mut world = World::new(1);
+    let loads = |failing| {
+        [
+            ("GET /", 400.0, 0.0, 10.0),
+            ("GET /a", 1.0, failing, 10.0),
+            ("GET /b", 0.5, failing, 10.0),
+        ]
+    };
+    world.severities(12, &loads(0.0));
+    world.severities(12, &loads(1.0));
+
+    let sentence = world.look("")[0].sentence();
+    assert!(
+        sentence.contains("to GET /a fail") && sentence.contains("the same on GET /b"),
+        "{sentence}"
+    );
+}
+
+#[test]
 fn the_last_edge_with_visitors_is_missed_after_a_regular_stop() {
     let mut world = World::new(1);
     let report = |world: &mut World, process: &str, calls: u64, has_stopped: bool| {

@@ -1,13 +1,12 @@
 //! Puts a diagnosis into the problems of a report: its words, its causes, and its order. Pure.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_proto::api::traffic::FailureCount;
-
+use super::causes::added_up;
 use super::diagnosis::Diagnosis;
 use super::flood;
-use super::problem::{CallProblem, ChangeKind, PrecedingChange, Trouble, failures};
+use super::problem::{CallProblem, ChangeKind, PrecedingChange, Trouble, failures, listed};
 use super::rows::shown_name;
 use super::series::{STEP_S, Step};
 use super::symptom::{Finding, Symptom};
@@ -25,6 +24,11 @@ pub(super) fn trouble(finding: &Finding<'_>, now: Step) -> Trouble {
     }
 
     let mut text = match finding.symptom {
+        Symptom::Failing if finding.is_retried => format!(
+            "attempts fail, and callers retry them ({:.0} of {:.0})",
+            present.retried,
+            present.calls + present.retried
+        ),
         Symptom::Failing => failures(present.counts(), &which),
         Symptom::Hanging => format!("calls{which} get no response"),
         Symptom::Rejected => format!(
@@ -40,6 +44,10 @@ pub(super) fn trouble(finding: &Finding<'_>, now: Step) -> Trouble {
             format!("calls{which} take {present_ms:.0} ms instead of {usual_ms:.1} ms")
         }
     };
+    let also: BTreeSet<&str> = finding.also.iter().map(|(_, route)| *route).collect();
+    if !also.is_empty() {
+        text += &format!(", and the same on {}", listed(also.into_iter()));
+    }
     let calm = now.saturating_sub(finding.episode.last);
     if calm >= PAST_AFTER {
         text += &format!(", last seen {} s ago", calm * STEP_S);
@@ -70,41 +78,17 @@ pub(super) fn add_history(problem: &mut CallProblem, diagnosis: &Diagnosis<'_>, 
         PrecedingChange::new(ChangeKind::Calls, caller, text)
     });
 
-    let mut rows: Vec<&FailureCount> = Vec::new();
-    for calls in diagnosis.callers_of(&problem.service) {
-        problem.called_for_s = problem.called_for_s.max(seconds_since(calls.pair.first));
-        let Some(finding) = finding else {
-            // While no call fails, as during an ejection, the last known causes are shown.
-            rows.extend(
-                calls
-                    .pair
-                    .failures
-                    .back()
-                    .into_iter()
-                    .flat_map(|(_, rows)| rows),
-            );
-            continue;
-        };
+    let callers = diagnosis.callers_of(&problem.service);
+    let first = callers.iter().map(|calls| calls.pair.first).min();
+    problem.called_for_s = first.map_or(0, seconds_since);
 
-        let steps = match finding.symptom {
-            _ if finding.caller.is_some_and(|it| it != calls.caller) => continue,
-            Symptom::Slow => continue,
-            Symptom::Rejected => &calls.pair.bad_calls,
-            Symptom::Failing | Symptom::Hanging => &calls.pair.failures,
-        };
-        let in_span = steps
-            .iter()
-            .filter(|(step, _)| finding.span.contains(step))
-            .flat_map(|(_, rows)| rows);
-        rows.extend(in_span.filter(|row| finding.route.is_none_or(|it| it == row.route)));
+    if let Some(finding) = finding {
+        let callers = callers.iter().filter(|_| finding.symptom != Symptom::Slow);
+        problem.causes = added_up(callers.flat_map(|calls| {
+            let rows = finding.causes(calls.pair).within(finding.span.clone());
+            rows.filter(|row| finding.covers(calls.caller, &row.route))
+        }));
     }
-
-    // The list of causes is bounded, so the most frequent are added first.
-    rows.sort_by_key(|row| Reverse(row.calls));
-    for row in rows {
-        row.clone().add_to(&mut problem.causes);
-    }
-    problem.causes.sort_by_key(|row| Reverse(row.calls));
 }
 
 /// Links each problem with its cause. Critical ones come first, and among them the causes.

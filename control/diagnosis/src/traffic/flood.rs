@@ -7,7 +7,8 @@ use super::diagnosis::Diagnosis;
 use super::series::{STEP_S, Span};
 use super::symptom::{CallsOf, Finding};
 
-/// The factor by which the calls of one caller must rise. Retries make up to three of one call.
+/// The factor by which the calls of one caller must rise. An application may repeat a call that has
+/// timed out a few times.
 const RISE: f64 = 4.0;
 
 /// A caller with its calls a second.
@@ -89,6 +90,12 @@ fn rises<'a>(diagnosis: &Diagnosis<'a>, service: &str, finding: &Finding<'_>) ->
 
     let added = |it: &Flood<'_>| it.present - it.before;
     rises.retain(|it| added(it) >= earlier / before_s / 2.0);
+    let wants_more = |calls: &CallsOf<'_>| {
+        let work = |span: &Span| f64::from(calls.pair.work(span)) / seconds(span);
+        work(&finding.span) > 2.0 * work(&before)
+    };
+    let eager: Vec<_> = callers.iter().filter(|it| wants_more(it)).collect();
+    rises.retain(|rise| eager.iter().any(|it| it.caller == rise.caller));
     rises.sort_by(|one, other| added(other).total_cmp(&added(one)));
     rises
 }

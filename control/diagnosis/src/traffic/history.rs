@@ -10,6 +10,7 @@ use imbl::OrdMap;
 
 use super::pair::Pair;
 use super::series::{STEP_S, Step};
+use super::volume::Amounts;
 
 /// The maximum number of pairs of caller and service that are remembered, and that a report lists.
 pub(super) const PAIRS_MAX: usize = 20_000;
@@ -39,6 +40,9 @@ pub(super) struct Caller<'a> {
     /// As in [`Pair`].
     pub(super) is_credible: bool,
     pub(super) is_public: bool,
+    /// The time that its summary covers, and how long the ledger has held that back.
+    pub(super) period_s: f64,
+    pub(super) held_s: f64,
 }
 
 impl History {
@@ -61,6 +65,7 @@ impl History {
     pub(super) fn add(&mut self, caller: Caller<'_>, calls: &ServiceCalls, now: Instant) -> bool {
         self.origin.get_or_insert(now);
         let step = self.step_at(now);
+        let now_s = self.age(now).unwrap_or_default().as_secs_f64();
 
         let key = (caller.name.to_owned(), calls.service.clone());
         if self.pairs.len() >= PAIRS_MAX && !self.pairs.contains_key(&key) {
@@ -75,6 +80,8 @@ impl History {
         let pair = Arc::make_mut(self.pairs.entry(key).or_insert_with(new));
         pair.is_credible |= caller.is_credible;
         pair.is_public |= caller.is_public;
+        pair.volume
+            .add(Amounts::of(calls), caller.period_s, now_s - caller.held_s);
 
         let series = |pair: &Pair| pair.routes.len() + pair.instances.len();
         let series_before = series(pair);

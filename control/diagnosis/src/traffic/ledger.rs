@@ -139,6 +139,7 @@ impl Ledger {
             served.caller.clone_from(&summary.caller);
             served.process.clone_from(&summary.process);
             served.period_ms = summary.period_ms;
+            served.last = summary.last;
             let size = size(&served);
             self.waiting_size += size;
             self.waiting.push_back(ServedRows {

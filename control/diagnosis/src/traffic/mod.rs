@@ -11,13 +11,14 @@
 //! | --- | --- |
 //! | A summary arrives | `validate` and `arrival`, then `collector`; `refusals` if its token may not report |
 //! | Calls that both sides report are counted once | `ledger` |
-//! | It is kept | `table` (the last one), `history` with a `series` for each `pair`, `timeline`, `samples`, `processes` |
+//! | It is kept | `table` (the last one), `history` with a `series`, a `volume`, `causes` and each `instance` for each `pair`, `timeline`, `samples`, `processes` |
 //! | A reader asks | `report` with `sums` and `routes`, `timeline_report` |
 //! | It is judged for operators | `symptom` finds an `episode`, `diagnosis` and `flood` its cause; `explain` and `problem` tell it |
 //! | It is judged for callers | `verdict` |
 //! | A release asks | `neighborhood` |
 
 mod arrival;
+mod causes;
 mod clocks;
 mod collector;
 #[cfg(test)]
@@ -32,6 +33,7 @@ mod episode;
 mod explain;
 mod flood;
 mod history;
+mod instance;
 mod ledger;
 mod neighborhood;
 mod pair;
@@ -53,6 +55,7 @@ mod timeline;
 mod timeline_report;
 mod validate;
 mod verdict;
+mod volume;
 
 pub use arrival::name_statuses;
 pub use clocks::ReportedClock;
@@ -60,7 +63,7 @@ pub use collector::Traffic;
 pub use edges::ReportedEdge;
 pub use episode::{Episode, Moment, episodes, present_episode};
 pub use neighborhood::{Flow, FlowName, FlowStep, Relation};
-pub use problem::{CallProblem, ChangeKind, PrecedingChange, cause_words};
+pub use problem::{CallProblem, ChangeKind, PrecedingChange, TroubledInstance, cause_words};
 pub use processes::{ServiceCrashes, WatchedProcess};
 pub use refusals::RefusedReporter;
 pub use report::{Selection, TrafficReport, report};

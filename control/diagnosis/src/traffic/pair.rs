@@ -1,18 +1,19 @@
 //! The calls of one caller to one service: in all, by route and by instance. Each row of a summary
 //! is judged here, as it arrives, by what is usual for its routes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use callboard_proto::api::traffic::{
-    Connections, FAILURE_TEXT_MAX, FailureCount, INTERVAL_MS, RouteCalls, ServiceCalls,
-};
+use callboard_proto::api::traffic::{Connections, INTERVAL_MS, RouteCalls, ServiceCalls};
 use callboard_proto::good_calls::{
     Comparison, Histogram, LIKELY, Outcomes, Share, USUAL_CALLS, Usual,
 };
 
+use super::causes::Causes;
 use super::counts::Counts;
-use super::series::{PRESENT, STEP_S, Series, Span, Step, newest};
+use super::instance::{Instance, Peers, counts_of};
+use super::series::{STEP_S, Series, Span, Step};
 use super::tally::Tally;
+use super::volume::Volume;
 
 /// The maximum number of routes of a pair. The last quarter is left for routes that fail.
 const ROUTES_MAX: usize = 48;
@@ -22,11 +23,13 @@ pub(super) struct Pair {
     pub(super) total: Series,
     /// The empty route has the calls of all that found no room, and those without a route.
     pub(super) routes: BTreeMap<String, Route>,
-    /// By ID and node, only in the last steps that had calls.
-    pub(super) instances: BTreeMap<(String, String), Series>,
-    /// The causes in the last steps that had failures.
+    pub(super) volume: Volume,
+    /// By ID and node.
+    pub(super) instances: BTreeMap<(String, String), Instance>,
+    /// The causes of failed calls, and those of the failed attempts that were retried.
     pub(super) failures: Causes,
-    /// The same with the statuses that turn a call away.
+    pub(super) retried: Causes,
+    /// Those of all bad attempts, with the statuses that turn a call away.
     pub(super) bad_calls: Causes,
     /// The step of its first report.
     pub(super) first: Step,
@@ -36,9 +39,8 @@ pub(super) struct Pair {
     pub(super) is_public: bool,
     /// Whether it has calls with routes, which raw connections lack.
     pub(super) has_requests: bool,
+    pub(super) has_connections: bool,
 }
-
-pub(super) type Causes = VecDeque<(Step, Vec<FailureCount>)>;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Route {
@@ -66,6 +68,9 @@ impl Pair {
             total = self.add_routes(step, calls, has_room);
         }
 
+        total.retried = calls.retried.iter().map(|row| row.calls as f32).sum();
+        self.has_connections |= calls.connections.is_some();
+
         let histogram = self.total.add_timed(step, &total);
         if calls.routes.iter().all(|row| row.latencies.is_empty()) {
             histogram.add_row(&[], &calls.durations);
@@ -77,12 +82,13 @@ impl Pair {
 
         self.add_instances(step, calls, has_room);
         for row in &calls.failures {
-            row.clone()
-                .add_to(newest(&mut self.failures, step, PRESENT));
+            self.failures.add(step, row.clone());
+        }
+        for row in &calls.retried {
+            self.retried.add(step, row.clone());
         }
         for row in calls.endpoints.iter().flat_map(|at| &at.bad_calls) {
-            row.clone()
-                .add_to(newest(&mut self.bad_calls, step, PRESENT));
+            self.bad_calls.add(step, row.clone());
         }
     }
 
@@ -127,22 +133,24 @@ impl Pair {
 
     fn add_instances(&mut self, step: Step, calls: &ServiceCalls, has_room: bool) {
         let bound_ms = self.bound_ms().unwrap_or(f64::MAX);
+        let peers = Peers::of(calls);
         for at in calls.endpoints.iter().filter(|_| !calls.waiting) {
             let key = (at.id.clone(), at.node.clone());
-            let mut tally = Tally::of_counts(Counts::new(at.calls, at.errors, at.unanswered));
-            if tally.calls == 0.0 || !has_room && !self.instances.contains_key(&key) {
-                continue;
+            if counts_of(at).calls() > 0 && (has_room || self.instances.contains_key(&key)) {
+                let instance = self.instances.entry(key).or_default();
+                instance.add(step, at, &peers, bound_ms);
             }
+        }
+    }
 
-            // Only the typical time of an instance is known.
-            if at
-                .typical_us
-                .is_some_and(|us| f64::from(us) / 1000.0 > bound_ms)
-            {
-                tally.late = tally.calls - tally.failed;
-            }
-            let series = self.instances.entry(key).or_default();
-            newest(&mut series.steps, step, PRESENT).add(&tally);
+    /// The calls of a span that have loaded the service. A caller repeats those that fail at once or
+    /// are redirected, and a pool opens more connections when its queries hang.
+    pub(super) fn work(&self, span: &Span) -> f32 {
+        let sum = self.total.sum(span);
+        if self.has_connections && !self.has_requests {
+            sum.timed
+        } else {
+            sum.calls - (sum.failed - sum.unanswered) - sum.turned_away + sum.hanging
         }
     }
 
@@ -182,7 +190,11 @@ impl Pair {
     /// Forgets the steps before `first`. Returns whether any is left.
     pub(super) fn keep_from(&mut self, first: Step) -> bool {
         self.routes.retain(|_, route| route.series.keep_from(first));
-        self.instances.retain(|_, series| series.keep_from(first));
+        self.instances.retain(|_, it| it.keep_from(first));
+        self.volume.keep_from(first);
+        for causes in [&mut self.failures, &mut self.retried, &mut self.bad_calls] {
+            causes.keep_from(first);
+        }
         self.total.keep_from(first)
     }
 
@@ -191,14 +203,13 @@ impl Pair {
             name.len() + route.series.size() + size_of::<Usual>() + route.usual.size()
         });
         let instances = self.instances.iter();
-        let instances = instances.map(|((id, node), series)| id.len() + node.len() + series.size());
-        let causes = self.failures.iter().chain(&self.bad_calls);
-        let causes: usize = causes.map(|(_, rows)| rows.len()).sum();
+        let instances = instances.map(|((id, node), it)| id.len() + node.len() + it.size());
+        let causes = [&self.failures, &self.retried, &self.bad_calls].map(Causes::size);
 
         size_of::<Pair>()
             + self.total.size()
-            + routes.chain(instances).sum::<usize>()
-            + causes * (size_of::<FailureCount>() + FAILURE_TEXT_MAX)
+            + self.volume.size()
+            + routes.chain(instances).chain(causes).sum::<usize>()
     }
 }
 

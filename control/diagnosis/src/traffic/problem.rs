@@ -10,6 +10,7 @@ use callboard_proto::good_calls::{CERTAIN, Comparison, Share, TOLERANCE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::causes::added_up;
 use super::counts::Counts;
 use super::symptom::Symptom;
 
@@ -128,13 +129,32 @@ pub struct FailingInstance {
     pub(crate) text: String,
 }
 
-/// The recent calls to an instance.
+/// An instance that fails or is ejected, although the registry lets callers use it.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct TroubledInstance {
+    /// The called service.
+    pub service: String,
+    /// The ID of the instance.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// Whether a caller has ejected it.
+    pub ejected: bool,
+}
+
+/// The attempts at an instance in the time that a problem is about.
 pub(super) struct InstanceCalls<'a> {
     pub(super) id: &'a str,
     pub(super) node: &'a str,
     pub(super) counts: Counts,
     /// Its successes in the periods in which it was slower than any route allows.
     pub(super) late: u64,
+    /// The causes of its failures. While it has none, as during an ejection, the last known ones.
+    pub(super) causes: Vec<&'a FailureCount>,
+    /// The routes on which it fails while the other instances do not.
+    pub(super) routes: Vec<&'a str>,
     /// The callers that have ejected it.
     pub(super) ejections: BTreeSet<(&'a str, EjectionCause)>,
 }
@@ -221,12 +241,13 @@ impl CallProblem {
 
 /// Describes the problem of a service that suffers, or has an instance that stands out by its
 /// failures or ejections. Instances on nodes that are not readable count, but are not named.
-pub(super) fn describe_problem(
+/// Also returns all instances that the problem is about.
+pub(super) fn describe_problem<'a>(
     service: &str,
     trouble: Option<Trouble>,
-    instances: &[InstanceCalls<'_>],
+    instances: &'a [InstanceCalls<'a>],
     may_read_node: impl Fn(&str) -> bool,
-) -> Option<CallProblem> {
+) -> Option<(CallProblem, Vec<&'a InstanceCalls<'a>>)> {
     let called: Vec<_> = instances
         .iter()
         .filter(|at| at.counts.calls() > 0)
@@ -239,9 +260,11 @@ pub(super) fn describe_problem(
     let is_failing = trouble
         .as_ref()
         .is_some_and(|it| it.symptom == Symptom::Failing);
-    let differ = called
-        .iter()
-        .any(|at| is_worse(at.share(), others(at)) || is_worse(others(at), at.share()));
+    let differ = called.iter().any(|at| {
+        is_worse(at.share(), others(at))
+            || is_worse(others(at), at.share())
+            || !at.routes.is_empty()
+    });
     let with_failure = called.iter().filter(|at| at.counts.failed > 0).count();
     let alike = is_failing && !differ && called.len() > 1 && 2 * with_failure > called.len();
 
@@ -249,7 +272,7 @@ pub(super) fn describe_problem(
     // named. Otherwise only those that stand out are.
     let is_outlier = |at: &InstanceCalls<'_>| {
         let is_large = trouble.is_some() || at.share().rate() >= INSTANCE_SHARE;
-        is_large && is_worse(at.share(), others(at))
+        is_large && is_worse(at.share(), others(at)) || !at.routes.is_empty()
     };
     let any_failure_counts = is_failing && !instances.iter().any(is_outlier);
     let mut failing: Vec<_> = instances
@@ -287,8 +310,9 @@ pub(super) fn describe_problem(
         .filter(|at| may_read_node(at.node))
         .take(INSTANCES_MAX);
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
-    Some(CallProblem {
+    let problem = CallProblem {
         service: service.to_owned(),
+        causes: added_up(failing.iter().flat_map(|at| at.causes.iter().copied())),
         critical: trouble.as_ref().is_some_and(|it| it.is_critical),
         symptom: trouble.map(|it| it.symptom),
         text,
@@ -297,7 +321,8 @@ pub(super) fn describe_problem(
         instances,
         has_healthy_instance,
         ..CallProblem::default()
-    })
+    };
+    Some((problem, failing))
 }
 
 /// Says how many instances fail or are ejected; none if there are none.
@@ -361,6 +386,11 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
         ));
     }
 
+    if !instance.routes.is_empty() {
+        let routes = listed(instance.routes.iter().copied());
+        parts.push(format!("unlike the others it fails on {routes}"));
+    }
+
     if instance.late > 0 {
         parts.push(format!(
             "{} of {} calls were slow",
@@ -394,7 +424,7 @@ fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
     }
 }
 
-fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+pub(super) fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let more = names.len().saturating_sub(NAMES_MAX);
     let mut parts: Vec<String> = names.take(NAMES_MAX).map(str::to_owned).collect();
     parts.extend((more > 0).then(|| format!("{more} more")));

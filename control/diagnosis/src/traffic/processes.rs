@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{ProcessExit, TrafficSummary};
+use callboard_proto::api::traffic::{
+    EdgeCertificate, EdgeRoute, EdgeState, KnownProcess, ProcessExit, TrafficSummary,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,9 @@ pub(super) struct Processes {
 struct Watched {
     host: String,
     is_edge: bool,
+    /// Those of its last summary.
+    routes: Vec<EdgeRoute>,
+    certificates: Vec<EdgeCertificate>,
     first_seen: Instant,
     last_seen: Instant,
     /// From when on its silence means that it is gone.
@@ -67,6 +72,9 @@ pub struct WatchedProcess {
     /// Whether it is missed after a regular stop, as the last edge of its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
+    /// The last routes and certificates of an edge that is missed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_state: Option<EdgeState>,
 }
 
 /// The crashes of the applications of a service in the last ten minutes.
@@ -98,6 +106,16 @@ impl ServiceCrashes {
             1 => format!("{exit} on {host}"),
             times => format!("{exit} on {host}, {times} times"),
         }
+    }
+}
+
+impl Watched {
+    fn edge_state(&self) -> EdgeState {
+        let mut state = EdgeState::default();
+        state.host.clone_from(&self.host);
+        state.routes.clone_from(&self.routes);
+        state.certificates.clone_from(&self.certificates);
+        state
     }
 }
 
@@ -147,9 +165,12 @@ impl Processes {
             is_successor || self.replace_one(&summary.caller, &life.host, first_seen, now);
 
         if life.watched && (is_expected || is_stopped) && self.watched.len() < PROCESSES_MAX {
+            let edge = summary.edge.clone().unwrap_or_default();
             let watched = Watched {
                 host: life.host.clone(),
                 is_edge: summary.edge.is_some(),
+                routes: edge.routes,
+                certificates: edge.certificates,
                 first_seen,
                 last_seen: now,
                 due: now + 2 * interval,
@@ -227,8 +248,62 @@ impl Processes {
                 edge: it.is_edge,
                 missing_seconds: (now > it.due).then(|| (now - it.last_seen).as_secs()),
                 stopped: it.is_stopped,
+                last_state: (it.is_edge && now > it.due).then(|| it.edge_state()),
             });
         rows.collect()
+    }
+
+    /// The edges and the missed workers, by key. A worker that runs is left out, because a job may
+    /// end regularly while no leader hears of it.
+    pub(super) fn known(&self, now_s: u64, now: Instant) -> BTreeMap<String, KnownProcess> {
+        let rows = self.watched.iter();
+        let rows = rows.filter(|(_, it)| it.is_edge || now > it.due);
+        rows.map(|((service, process), it)| {
+            let is_missed = it.is_stopped || now > it.due;
+            let silence_s = now.saturating_duration_since(it.last_seen).as_secs();
+            let known = KnownProcess {
+                service: service.clone(),
+                host: it.host.clone(),
+                is_edge: it.is_edge,
+                missed_since: is_missed.then(|| now_s.saturating_sub(silence_s)),
+                is_stopped: it.is_stopped,
+                routes: it.routes.clone(),
+                certificates: it.certificates.clone(),
+            };
+            (format!("{service}/{process}"), known)
+        })
+        .collect()
+    }
+
+    /// Watches a process that an earlier leader has known, unless it has reported already.
+    pub(super) fn expect(
+        &mut self,
+        key: &str,
+        known: &KnownProcess,
+        interval: Duration,
+        now_s: u64,
+        now: Instant,
+    ) {
+        let ago = |time| now.checked_sub(time).unwrap_or(now);
+        let silence = known.missed_since.map(|since| now_s.saturating_sub(since));
+        let last_seen = ago(silence.map_or(interval, Duration::from_secs));
+        let watched = Watched {
+            host: known.host.clone(),
+            is_edge: known.is_edge,
+            routes: known.routes.clone(),
+            certificates: known.certificates.clone(),
+            first_seen: ago(STEADY_AFTER).min(last_seen),
+            last_seen,
+            // One that has run gets more time than usual, because it must first find the leader.
+            due: silence.map_or(now + 4 * interval, |_| last_seen + 2 * interval),
+            is_successor: true,
+            called: None,
+            is_stopped: known.is_stopped,
+        };
+
+        let process = key.get(known.service.len() + 1..).unwrap_or_default();
+        let key = (known.service.clone(), process.to_owned());
+        self.watched.entry(key).or_insert(watched);
     }
 
     /// `stays_up` says whether a service has a usable instance that is at least so old.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{ContainerHost, EndpointCalls, ServiceCalls};
+use callboard_proto::api::traffic::ContainerHost;
 use callboard_proto::conceal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,14 +17,15 @@ use super::edges::{ReportedEdge, reported_edges};
 use super::episode::Moment;
 use super::explain;
 use super::history::PAIRS_MAX;
-use super::problem::{CallProblem, InstanceCalls, describe_problem};
+use super::instance::Instance;
+use super::problem::{CallProblem, TroubledInstance, describe_problem};
 use super::processes::{ServiceCrashes, WatchedProcess};
 use super::refusals::RefusedReporter;
 use super::routes::{self, RouteFigures};
 use super::rows::{may_read_caller, rows, shown_name};
-use super::series::STEP_S;
-use super::sums::{EndpointFigures, EndpointSum, Figures, Sum};
-use super::symptom::Symptom;
+use super::series::{STEP_S, Span};
+use super::sums::{EndpointFigures, EndpointSum, Figures, LastRow, Sum};
+use super::symptom::{CallsOf, Symptom};
 use super::table::TrafficTable;
 
 /// The maximum number of services in a report.
@@ -60,6 +61,9 @@ pub struct TrafficReport {
     /// The services that need attention, the critical ones first.
     #[serde(default)]
     pub problems: Vec<CallProblem>,
+    /// The instances that fail or are ejected while their checks pass; at most 10,000.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub troubled: Vec<TroubledInstance>,
     /// The hosts of SDKs and sidecars whose clocks are wrong; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks: Vec<ReportedClock>,
@@ -251,34 +255,37 @@ pub fn report(
         .values()
         .any(|stored| stored.summary.omitted > 0 && selection.has_caller(&stored.summary.caller));
 
-    let (mut services, mut edges) = add_up(table, is_shown, &mut report.incomplete);
+    let services = shown_services(table, is_shown, now, &mut report.incomplete);
     let mut diagnosis = new_diagnosis(table, &is_readable, now);
     for name in services.keys() {
         diagnosis.examine(name);
     }
 
-    for (&name, service) in &mut services {
-        let span = diagnosis.span(name);
-        for calls in diagnosis.callers_of(name) {
-            service.all.recent.add_series(&calls.pair.total, &span);
-            if let Some(edge) = edges.get_mut(&(calls.caller, name)) {
-                edge.recent.add_series(&calls.pair.total, &span);
-            }
+    let now_s = table.history.age(now).unwrap_or_default().as_secs_f64();
+    for (name, rows) in services {
+        let service = ServiceSum::new(name, rows, &diagnosis, now_s);
+        service.add_figures(&mut report, &diagnosis);
+        if selection.service.is_some() {
+            service.add_details(&mut report, &may_read_node);
         }
+        service.add_problem(&mut report, &diagnosis, &may_read_node, &is_out_of_use);
     }
-    report.edges = edges
-        .iter()
-        .map(|((caller, service), sum)| sum.figures(Some(caller), service))
-        .collect();
 
-    add_services(
-        &mut report,
-        &services,
-        selection,
-        &diagnosis,
-        &may_read_node,
-        is_out_of_use,
-    );
+    // Those with failures and then the busiest are the ones that a full report keeps.
+    if report.edges.len() > PAIRS_MAX {
+        let weight = |it: &Figures| ((it.rate * it.error_share).to_bits(), it.rate.to_bits());
+        report.edges.sort_by_key(|it| Reverse(weight(it)));
+    }
+    explain::link(&mut report.problems, &diagnosis);
+    report.incomplete |= report.edges.len() > PAIRS_MAX
+        || report.problems.len() > PROBLEMS_MAX
+        || report.troubled.len() > ENDPOINT_ROWS_MAX;
+    report.edges.truncate(PAIRS_MAX);
+    report.problems.truncate(PROBLEMS_MAX);
+    report.troubled.truncate(ENDPOINT_ROWS_MAX);
+    report
+        .edges
+        .sort_by(|a, b| (&a.caller, &a.service).cmp(&(&b.caller, &b.service)));
     report
 }
 
@@ -294,170 +301,64 @@ fn new_diagnosis<'a>(
     Diagnosis::new(&table.history, is_readable, moment)
 }
 
-/// The sums of a report by service.
-type ServiceSums<'a> = BTreeMap<&'a str, ServiceSum<'a>>;
-/// The sums of a report by caller and service.
-type PairSums<'a> = BTreeMap<(&'a str, &'a str), Sum<'a>>;
-
-/// Adds up the rows whose caller and service are shown. Sets `incomplete` if one gets no sum
-/// because there are too many.
-fn add_up<'a>(
+/// The shown services, each with its rows in the last summaries. Sets `incomplete` if there are too
+/// many.
+fn shown_services<'a>(
     table: &'a TrafficTable,
     is_shown: impl Fn(&str, &str) -> bool,
+    now: Instant,
     incomplete: &mut bool,
-) -> (ServiceSums<'a>, PairSums<'a>) {
-    let mut services = ServiceSums::new();
-    let mut pairs = PairSums::new();
-
-    for shown in shown_rows(table, &is_shown) {
-        let name = shown.calls.service.as_str();
-        let Some(service) = bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete) else {
-            continue;
-        };
-        service.add(&shown);
-        if let Some(pair) = bounded_entry(&mut pairs, (shown.caller, name), PAIRS_MAX, incomplete) {
-            pair.add(shown.calls, shown.seconds);
-            pair.processes += shown.processes;
+) -> BTreeMap<&'a str, Vec<LastRow<'a>>> {
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for row in last_rows(table, &is_shown, now) {
+        let name = row.calls.service.as_str();
+        if let Some(rows) = bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete) {
+            rows.push(row);
         }
     }
 
     // A pair stays listed for a while after its last call, with a rate of zero.
     for (caller, name) in table.history.pairs.keys() {
-        if is_shown(caller, name)
-            && bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete).is_some()
-        {
-            bounded_entry(&mut pairs, (caller, name), PAIRS_MAX, incomplete);
+        if is_shown(caller, name) {
+            bounded_entry(&mut services, name, SERVICE_ROWS_MAX, incomplete);
         }
     }
-    (services, pairs)
-}
-
-/// A row of a summary that a report includes.
-struct ShownRow<'a> {
-    caller: &'a str,
-    calls: &'a ServiceCalls,
-    seconds: f64,
-    /// One for the row of a caller, and zero for that of a server.
-    processes: usize,
+    services
 }
 
 /// The rows whose caller and service are shown. Those with failures come first, and then the
 /// busiest, so that they are the ones that a full report keeps.
-fn shown_rows(table: &TrafficTable, is_shown: impl Fn(&str, &str) -> bool) -> Vec<ShownRow<'_>> {
+fn last_rows(
+    table: &TrafficTable,
+    is_shown: impl Fn(&str, &str) -> bool,
+    now: Instant,
+) -> Vec<LastRow<'_>> {
+    let interval_s = f64::from(table.interval_ms()) / 1000.0;
     let mut shown = Vec::new();
     for (summaries, processes) in [(&table.summaries, 1), (&table.served, 0)] {
-        for summary in summaries.values().map(|stored| &stored.summary) {
+        for stored in summaries.values() {
+            let summary = &stored.summary;
+            let age_s = now.saturating_duration_since(stored.counted).as_secs_f64();
+            let unreported_s = stored.held.as_secs_f64() + age_s.min(interval_s);
             let selected = rows(summary).filter(|(caller, calls)| is_shown(caller, &calls.service));
-            shown.extend(selected.map(|(caller, calls)| ShownRow {
+            shown.extend(selected.map(|(caller, calls)| LastRow {
                 caller,
                 calls,
-                seconds: f64::from(summary.period_ms) / 1000.0,
+                period_s: f64::from(summary.period_ms) / 1000.0,
+                unreported_s: (!summary.last).then_some(unreported_s),
                 processes,
             }));
         }
     }
 
-    shown.sort_by_cached_key(|ShownRow { calls, .. }| {
+    shown.sort_by_cached_key(|LastRow { calls, .. }| {
         Reverse((
             calls.errors.saturating_add(calls.unanswered),
-            calls.endpoints.iter().any(is_troubled),
+            calls.endpoints.iter().any(|at| at.ejected.is_some()),
             calls.calls,
         ))
     });
     shown
-}
-
-/// Adds the statistics of the calls to each service, and the problems that they show, to a report.
-/// A selected service also gets the statistics of its instances and routes.
-fn add_services<'a>(
-    report: &mut TrafficReport,
-    services: &ServiceSums<'a>,
-    selection: Selection<'_>,
-    diagnosis: &Diagnosis<'a>,
-    may_read_node: &impl Fn(&str) -> bool,
-    is_out_of_use: impl Fn(&str, &str) -> bool,
-) {
-    let mut problems = Vec::new();
-    for (name, service) in services {
-        let finding = diagnosis.cases.get(name).map(|case| &case.finding);
-        let mut figures = service.all.figures(None, name);
-        // A raw connection counts as a success once it is open.
-        figures.waiting |= figures.connections.is_some()
-            && finding.is_some_and(|it| it.symptom == Symptom::Hanging);
-        report.services.push(figures);
-
-        // The sums by instance are needed only to show them, or to find a problem.
-        let may_have_problem =
-            finding.is_some() || service.all.has_failure || !service.all.ejected.is_empty();
-        if selection.service.is_none() && !may_have_problem {
-            continue;
-        }
-
-        if let Some(routes) = &mut report.routes
-            && service.all.rate > 0.0
-        {
-            let rate_per_call =
-                service.all.rate / f64::from(service.all.recent.tally.calls.max(1.0));
-            routes.extend(routes::figures(
-                &diagnosis.callers_of(name),
-                &diagnosis.span(name),
-                rate_per_call,
-            ));
-        }
-        let mut endpoints = service.endpoints(&mut report.incomplete);
-        let span = diagnosis.span(name);
-        for calls in diagnosis.callers_of(name) {
-            for ((id, node), series) in &calls.pair.instances {
-                if let Some(sum) = endpoints.get_mut(&(id.as_str(), node.as_str())) {
-                    sum.add_series(series, &span);
-                }
-            }
-        }
-        if selection.service.is_some() {
-            let readable = endpoints
-                .iter()
-                .filter(|((_, node), _)| may_read_node(node));
-            let is_waiting = service.all.is_waiting();
-            report
-                .endpoints
-                .extend(readable.map(|((id, node), sum)| sum.figures(id, node, is_waiting)));
-        }
-
-        // An instance that the registry keeps from its callers is no problem by itself. Its
-        // ejection lasts only because it gets no call that could end it.
-        let judged = endpoints
-            .iter()
-            .filter(|((id, node), _)| finding.is_some() || !is_out_of_use(node, id));
-        let instances = judged.map(|(&(id, node), sum)| {
-            let mut ejections = sum.telling_ejections();
-            ejections.retain(|_| !is_out_of_use(node, id));
-            InstanceCalls {
-                id,
-                node,
-                counts: sum.recent.tally.counts(),
-                late: sum.recent.tally.late as u64,
-                ejections,
-            }
-        });
-        if !may_have_problem {
-            continue;
-        }
-        let trouble = finding.map(|it| explain::trouble(it, diagnosis.now.step));
-        problems.extend(describe_problem(
-            name,
-            trouble,
-            &instances.collect::<Vec<_>>(),
-            may_read_node,
-        ));
-    }
-
-    for problem in &mut problems {
-        explain::add_history(problem, diagnosis, diagnosis.now.step);
-    }
-    explain::link(&mut problems, diagnosis);
-    report.incomplete |= problems.len() > PROBLEMS_MAX;
-    problems.truncate(PROBLEMS_MAX);
-    report.problems = problems;
 }
 
 /// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.
@@ -476,45 +377,171 @@ fn bounded_entry<'r, K: Ord, V: Default>(
     row
 }
 
-fn is_troubled(endpoint: &EndpointCalls) -> bool {
-    endpoint.ejected.is_some() || endpoint.errors > 0 || endpoint.unanswered > 0
-}
-
 /// The calls of all callers to a service.
-#[derive(Default)]
 struct ServiceSum<'a> {
+    name: &'a str,
+    rows: Vec<LastRow<'a>>,
+    callers: Vec<CallsOf<'a>>,
+    span: Span,
     all: Sum<'a>,
-    /// The caller, the seconds and the endpoints of each summary. Added up only when they are
-    /// needed.
-    listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
+    by_caller: BTreeMap<&'a str, Sum<'a>>,
 }
 
 impl<'a> ServiceSum<'a> {
-    fn add(&mut self, row: &ShownRow<'a>) {
-        self.all.add(row.calls, row.seconds);
-        self.all.processes += row.processes;
-        self.listed
-            .push((row.caller, row.seconds, &row.calls.endpoints));
+    /// `now_s` is the age of the history.
+    fn new(name: &'a str, rows: Vec<LastRow<'a>>, diagnosis: &Diagnosis<'a>, now_s: f64) -> Self {
+        let callers = diagnosis.callers_of(name);
+        let span = diagnosis.span(name);
+
+        // The calls that were reported in a step were made from the step before on.
+        let first_calls = callers.iter().filter_map(|it| it.pair.volume.since_s);
+        let from_s = (f64::from(*span.start()) - 1.0) * f64::from(STEP_S);
+        let from_s = from_s.max(first_calls.reduce(f64::min).unwrap_or(from_s));
+        let length_s = (now_s - from_s).max(0.001);
+
+        let mut all = Sum::default();
+        let mut by_caller = BTreeMap::<_, Sum<'_>>::new();
+        for CallsOf { caller, pair } in &callers {
+            for sum in [&mut all, by_caller.entry(*caller).or_default()] {
+                sum.recent.add_series(&pair.total, &span);
+                sum.rates.add(pair.volume.since(from_s), 1.0 / length_s);
+            }
+        }
+        for row in &rows {
+            all.add(row, length_s);
+            by_caller.entry(row.caller).or_default().add(row, length_s);
+        }
+        Self {
+            name,
+            rows,
+            callers,
+            span,
+            all,
+            by_caller,
+        }
     }
 
-    /// By ID and node. If there are too many, those that fail or are ejected are kept.
-    fn endpoints(&self, incomplete: &mut bool) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
-        let mut sums: BTreeMap<_, EndpointSum<'a>> = BTreeMap::new();
-        let key = |endpoint: &'a EndpointCalls| (endpoint.id.as_str(), endpoint.node.as_str());
+    fn add_figures(&self, report: &mut TrafficReport, diagnosis: &Diagnosis<'_>) {
+        let case = diagnosis.cases.get(self.name);
+        let mut figures = self.all.figures(None, self.name);
+        // A raw connection counts as a success once it is open.
+        figures.waiting |= figures.connections.is_some()
+            && case.is_some_and(|it| it.finding.symptom == Symptom::Hanging);
+        report.services.push(figures);
 
-        let all = self.listed.iter().flat_map(|(_, _, endpoints)| *endpoints);
-        for endpoint in all.filter(|at| is_troubled(at)) {
-            bounded_entry(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete);
+        let pairs = self.by_caller.iter();
+        let pairs = pairs.map(|(caller, sum)| sum.figures(Some(caller), self.name));
+        report.edges.extend(pairs);
+    }
+
+    /// Adds the figures of its routes and instances.
+    fn add_details(&self, report: &mut TrafficReport, may_read_node: &impl Fn(&str) -> bool) {
+        let rate_per_call = self.all.rate() / f64::from(self.all.recent.tally.calls.max(1.0));
+        if let Some(routes) = &mut report.routes {
+            routes.extend(routes::figures(&self.callers, &self.span, rate_per_call));
         }
 
-        for &(caller, seconds, endpoints) in &self.listed {
-            for endpoint in endpoints {
-                if let Some(sum) =
-                    bounded_entry(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete)
-                {
-                    sum.add(caller, endpoint, seconds);
+        let is_waiting = self.all.is_waiting();
+        for (key, sum) in self.endpoints(&self.span, &mut report.incomplete) {
+            if may_read_node(key.1) {
+                let figures = sum.figures(key, &self.span, rate_per_call, is_waiting);
+                report.endpoints.push(figures);
+            }
+        }
+    }
+
+    /// Adds its problem if it has one, and its instances that fail or are ejected.
+    fn add_problem(
+        &self,
+        report: &mut TrafficReport,
+        diagnosis: &Diagnosis<'a>,
+        may_read_node: &impl Fn(&str) -> bool,
+        is_out_of_use: &impl Fn(&str, &str) -> bool,
+    ) {
+        let finding = diagnosis.cases.get(self.name).map(|case| &case.finding);
+        if finding.is_none() && !self.may_have_bad_instance() {
+            return;
+        }
+
+        // An instance that the registry keeps from its callers is no problem by itself. Its
+        // ejection lasts only because it gets no call that could end it.
+        let span = finding.map_or(&self.span, |it| &it.span);
+        let endpoints = self.endpoints(span, &mut report.incomplete);
+        let mut instances = Vec::new();
+        for (&(id, node), sum) in &endpoints {
+            let mut calls = sum.calls((id, node), span, diagnosis.now);
+            if is_out_of_use(node, id) {
+                calls.ejections.clear();
+                instances.extend(finding.map(|_| calls));
+            } else {
+                instances.push(calls);
+            }
+        }
+
+        let mut troubled = self.all.ejected.clone();
+        let trouble = finding.map(|it| explain::trouble(it, diagnosis.now.step));
+        if let Some((mut problem, failing)) =
+            describe_problem(self.name, trouble, &instances, may_read_node)
+        {
+            troubled.extend(failing.iter().map(|at| (at.id, at.node)));
+            explain::add_history(&mut problem, diagnosis, diagnosis.now.step);
+            report.problems.push(problem);
+        }
+
+        troubled.retain(|(id, node)| may_read_node(node) && !is_out_of_use(node, id));
+        let troubled = troubled.into_iter().map(|(id, node)| TroubledInstance {
+            service: self.name.to_owned(),
+            id: id.to_owned(),
+            node: node.to_owned(),
+            ejected: self.all.ejected.contains(&(id, node)),
+        });
+        report.troubled.extend(troubled);
+    }
+
+    /// Most services have none, which spares the sums by instance.
+    fn may_have_bad_instance(&self) -> bool {
+        let tally = &self.all.recent.tally;
+        let mut instances = self
+            .callers
+            .iter()
+            .flat_map(|it| it.pair.instances.values());
+        tally.failed + tally.retried > 0.0
+            || !self.all.ejected.is_empty()
+            || instances.any(Instance::is_suspected)
+    }
+
+    /// The instances with attempts in a span, in a last summary or under suspicion, by ID and node.
+    /// If there are too many, those that are ejected or fail are kept.
+    fn endpoints(
+        &self,
+        span: &Span,
+        incomplete: &mut bool,
+    ) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
+        let mut sums = BTreeMap::<_, EndpointSum<'a>>::new();
+        for row in self.rows.iter().filter(|row| row.unreported_s.is_some()) {
+            for at in &row.calls.endpoints {
+                let sum = sums.entry((at.id.as_str(), at.node.as_str())).or_default();
+                if let Some(cause) = at.ejected {
+                    let ejection = (shown_name(row.caller), cause);
+                    *sum.ejections.entry(ejection).or_default() += 1;
                 }
             }
+        }
+
+        for ((id, node), instance) in self.callers.iter().flat_map(|it| &it.pair.instances) {
+            let key = (id.as_str(), node.as_str());
+            let is_called = instance.series.last() >= *span.start();
+            if is_called || instance.is_suspected() || sums.contains_key(&key) {
+                sums.entry(key).or_default().callers.push(instance);
+            }
+        }
+
+        if sums.len() > ENDPOINT_ROWS_MAX {
+            *incomplete = true;
+            let mut rows: Vec<_> = sums.into_iter().collect();
+            rows.sort_by_cached_key(|(_, sum)| !sum.is_troubled(span));
+            rows.truncate(ENDPOINT_ROWS_MAX);
+            sums = rows.into_iter().collect();
         }
         sums
     }

@@ -75,7 +75,7 @@ fn contents_size(calls: &ServiceCalls) -> usize {
         .sum();
 
     calls.service.len()
-        + calls.failures.capacity() * FAILURE_SIZE
+        + (calls.failures.capacity() + calls.retried.capacity()) * FAILURE_SIZE
         + calls.endpoints.capacity() * size_of::<EndpointCalls>()
         + of_endpoints
         + calls.routes.capacity() * size_of::<RouteCalls>()

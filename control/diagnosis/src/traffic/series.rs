@@ -16,6 +16,9 @@ pub(super) type Span = RangeInclusive<Step>;
 pub(super) const STEP_S: u32 = 5;
 /// The steps that make the present.
 pub(super) const PRESENT: Step = 6;
+/// The steps with bad calls whose details are kept. A problem with few calls needs more than the
+/// present, and so does one that is about to end.
+pub(super) const TROUBLE_STEPS: Step = 4 * PRESENT;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Series {
@@ -39,7 +42,7 @@ pub(super) fn newest<T: Default>(
     kept: Step,
 ) -> &mut T {
     if values.back().is_none_or(|(last, _)| *last < step) {
-        if values.len() == kept as usize {
+        while values.len() >= kept as usize {
             values.pop_front();
         }
         values.push_back((step, T::default()));

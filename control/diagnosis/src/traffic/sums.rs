@@ -1,15 +1,22 @@
-//! Sums of rows of summaries, and the figures that a report shows of them.
+//! Sums of calls, and the figures that a report shows of them.
+//!
+//! All numbers of calls of a service are from one span of the history. The last summaries add only
+//! what is a state: processes, ejections, open connections, and calls that wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_proto::api::traffic::{EjectionCause, EndpointCalls, ServiceCalls};
+use callboard_proto::api::traffic::{EjectionCause, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
+use super::episode::Moment;
+use super::instance::{Instance, failing_routes};
+use super::problem::InstanceCalls;
 use super::rows::{OUTSIDE, shown_name};
-use super::series::{Recent, Series, Span};
+use super::series::{Recent, Span};
 use super::tally::Tally;
+use super::volume::Amounts;
 
 /// Calls to a service.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -63,7 +70,7 @@ pub struct ConnectionFigures {
     pub received_rate: f64,
 }
 
-/// Calls to an endpoint.
+/// Attempts at an endpoint. Each retry is one more.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct EndpointFigures {
@@ -112,64 +119,96 @@ impl Recent {
     }
 }
 
+/// A row of the last summary of a process.
+#[derive(Clone, Copy)]
+pub(super) struct LastRow<'a> {
+    pub(super) caller: &'a str,
+    pub(super) calls: &'a ServiceCalls,
+    pub(super) period_s: f64,
+    /// The time since the summary, in which the process is taken to have gone on as before. None if
+    /// it has ended.
+    pub(super) unreported_s: Option<f64>,
+    /// One for the row of a caller, and zero for that of a server.
+    pub(super) processes: usize,
+}
+
 /// The calls to a service, of one caller or of all.
 #[derive(Default)]
 pub(super) struct Sum<'a> {
-    pub(super) processes: usize,
-    /// Calls a second.
-    pub(super) rate: f64,
-    /// Whether a row has a call that failed.
-    pub(super) has_failure: bool,
-    /// From the history. All else is from the last summaries.
     pub(super) recent: Recent,
+    /// For one second.
+    pub(super) rates: Amounts,
+
+    processes: usize,
     pub(super) ejected: BTreeSet<(&'a str, &'a str)>,
-    connections: Option<ConnectionFigures>,
-    /// Whether a row has calls that have ended.
+    /// None unless there are raw connections.
+    open: Option<u64>,
+    /// The calls a second that have begun in a summary in which none has ended.
+    waiting_rate: f64,
+    /// Whether a last summary has calls that have ended.
     has_outcome: bool,
 }
 
 impl<'a> Sum<'a> {
-    pub(super) fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
-        let counts = Counts::new(calls.calls, calls.errors, calls.unanswered);
-        self.rate += calls.calls as f64 / seconds;
-        self.has_failure |= counts.failed > 0;
-        self.has_outcome |= !calls.waiting && counts.calls() > 0;
+    /// `length_s` is the time that the rates cover.
+    pub(super) fn add(&mut self, row: &LastRow<'a>, length_s: f64) {
+        let calls = row.calls;
+        self.processes += row.processes;
+        if calls.connections.is_some() {
+            self.open.get_or_insert(0);
+        }
+        let Some(unreported_s) = row.unreported_s else {
+            return;
+        };
 
-        let ejected = calls
-            .endpoints
-            .iter()
-            .filter(|endpoint| endpoint.ejected.is_some());
+        let part = unreported_s.min(length_s) / row.period_s;
+        self.rates.add(Amounts::of(calls), part / length_s);
+        if calls.waiting {
+            self.waiting_rate += calls.calls as f64 / row.period_s;
+        } else {
+            self.has_outcome |=
+                Counts::new(calls.calls, calls.errors, calls.unanswered).calls() > 0;
+        }
+
+        let ejected = calls.endpoints.iter().filter(|at| at.ejected.is_some());
         self.ejected
-            .extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
-
-        if let Some(connections) = calls.connections {
-            let sum = self.connections.get_or_insert_default();
-            sum.open = sum.open.saturating_add(connections.open);
-            sum.sent_rate += (connections.sent_bytes as f64 / seconds).ceil();
-            sum.received_rate += (connections.received_bytes as f64 / seconds).ceil();
+            .extend(ejected.map(|at| (at.id.as_str(), at.node.as_str())));
+        if let (Some(open), Some(connections)) = (&mut self.open, calls.connections) {
+            *open = open.saturating_add(connections.open);
         }
     }
 
     /// Whether calls begin, but none has ended.
     pub(super) fn is_waiting(&self) -> bool {
-        self.rate > 0.0 && !self.has_outcome
+        self.waiting_rate > 0.0 && !self.has_outcome
+    }
+
+    /// Calls a second.
+    pub(super) fn rate(&self) -> f64 {
+        if self.is_waiting() {
+            self.waiting_rate
+        } else if self.recent.tally.calls > 0.0 {
+            self.rates.calls
+        } else {
+            0.0
+        }
     }
 
     /// The figures of one caller, or of all without one.
     pub(super) fn figures(&self, caller: Option<&str>, service: &str) -> Figures {
-        // Without present calls, earlier ones would look current.
+        // Beside calls that hang, earlier ones would look current.
         let none = Recent::default();
-        let recent = if self.has_outcome {
-            &self.recent
-        } else {
+        let recent = if self.is_waiting() {
             &none
+        } else {
+            &self.recent
         };
         Figures {
             caller: caller.map_or("", shown_name).to_owned(),
             outside: caller == Some(OUTSIDE),
             service: service.to_owned(),
             processes: self.processes,
-            rate: rounded(self.rate),
+            rate: rounded(self.rate()),
             error_share: recent.share(recent.tally.failed),
             unanswered_share: recent.share(recent.tally.unanswered),
             rejected_share: recent.share(recent.tally.rejected),
@@ -177,71 +216,100 @@ impl<'a> Sum<'a> {
             p50_ms: recent.quantile_ms(0.5),
             p99_ms: recent.quantile_ms(0.99),
             ejected: self.ejected.len(),
-            connections: self.connections,
+            connections: self.open.map(|open| ConnectionFigures {
+                open,
+                sent_rate: self.rates.sent.ceil(),
+                received_rate: self.rates.received.ceil(),
+            }),
         }
     }
 }
 
-/// The calls to an instance.
+/// What all callers know of an instance.
 #[derive(Default)]
 pub(super) struct EndpointSum<'a> {
-    rate: f64,
-    /// From the history: the recent calls, and the last ones of each caller. All else is from the
-    /// last summaries.
-    pub(super) recent: Recent,
-    last: Tally,
-    /// The calls with a latency, and the sum of their latencies.
-    timed: f64,
-    total_ms: f64,
-    ejections: BTreeMap<(&'a str, EjectionCause), usize>,
+    pub(super) callers: Vec<&'a Instance>,
+    /// The number of processes, by caller and cause.
+    pub(super) ejections: BTreeMap<(&'a str, EjectionCause), usize>,
 }
 
 impl<'a> EndpointSum<'a> {
-    pub(super) fn add(&mut self, caller: &'a str, calls: &EndpointCalls, seconds: f64) {
-        self.rate += calls.calls as f64 / seconds;
-        if let Some(latency_us) = calls.latency_us {
-            self.timed += calls.calls as f64;
-            self.total_ms += calls.calls as f64 * f64::from(latency_us) / 1000.0;
+    fn recent(&self, span: &Span) -> Recent {
+        let mut recent = Recent::default();
+        for instance in &self.callers {
+            recent.add_series(&instance.series, span);
         }
-        if let Some(cause) = calls.ejected {
-            let ejection = (shown_name(caller), cause);
-            *self.ejections.entry(ejection).or_default() += 1;
-        }
+        recent
     }
 
-    pub(super) fn add_series(&mut self, series: &Series, span: &Span) {
-        self.recent.add_series(series, span);
-        if let Some((_, last)) = series.steps.back() {
-            self.last.add(last);
-        }
+    pub(super) fn is_troubled(&self, span: &Span) -> bool {
+        !self.ejections.is_empty() || self.recent(span).tally.failed > 0.0
     }
 
     /// Its ejections, without those as an outlier while it serves most calls, which may be chance.
-    pub(super) fn telling_ejections(&self) -> BTreeSet<(&'a str, EjectionCause)> {
-        let fails = 2.0 * self.last.failed >= self.last.calls;
+    fn telling_ejections(&self) -> BTreeSet<(&'a str, EjectionCause)> {
+        let newest = self.callers.iter().map(|it| it.series.last()).max();
+        let last = newest.map_or_else(Tally::default, |step| self.recent(&(step..=step)).tally);
+        let fails = 2.0 * last.failed >= last.calls;
+
         let all = self.ejections.keys().copied();
         all.filter(|(_, cause)| fails || *cause != EjectionCause::Outlier)
             .collect()
     }
 
-    pub(super) fn figures(&self, id: &str, node: &str, waiting: bool) -> EndpointFigures {
-        let mut ejections = Vec::new();
-        for (&(caller, cause), &processes) in &self.ejections {
-            ejections.push(Ejection {
-                caller: caller.to_owned(),
-                cause,
-                processes,
-            });
+    /// What a problem needs to know about its attempts in a span.
+    pub(super) fn calls(
+        &self,
+        (id, node): (&'a str, &'a str),
+        span: &Span,
+        now: Moment,
+    ) -> InstanceCalls<'a> {
+        let tally = self.recent(span).tally;
+        let last_failure = self.callers.iter().filter_map(|it| it.failures.last());
+        let of_causes = match last_failure.max() {
+            Some(step) if tally.failed == 0.0 => step..=step,
+            _ => span.clone(),
+        };
+        let causes = self.callers.iter();
+        let causes = causes.flat_map(|it| it.failures.within(of_causes.clone()));
+
+        InstanceCalls {
+            id,
+            node,
+            counts: tally.counts(),
+            late: tally.late as u64,
+            causes: causes.collect(),
+            routes: failing_routes(&self.callers, now),
+            ejections: self.telling_ejections(),
         }
+    }
+
+    /// Each call of the span stands for `rate_per_call` calls a second.
+    pub(super) fn figures(
+        &self,
+        (id, node): (&str, &str),
+        span: &Span,
+        rate_per_call: f64,
+        waiting: bool,
+    ) -> EndpointFigures {
+        let ejections = self.ejections.iter();
+        let ejections = ejections.map(|(&(caller, cause), &processes)| Ejection {
+            caller: caller.to_owned(),
+            cause,
+            processes,
+        });
+
+        let recent = self.recent(span);
+        let tally = &recent.tally;
         EndpointFigures {
             id: id.to_owned(),
             node: node.to_owned(),
-            rate: rounded(self.rate),
-            error_share: self.recent.share(self.recent.tally.failed),
-            unanswered_share: self.recent.share(self.recent.tally.unanswered),
+            rate: rounded(f64::from(tally.calls) * rate_per_call),
+            error_share: recent.share(tally.failed),
+            unanswered_share: recent.share(tally.unanswered),
             waiting,
-            latency_ms: (self.timed > 0.0).then(|| rounded(self.total_ms / self.timed)),
-            ejections,
+            latency_ms: (tally.timed > 0.0).then(|| rounded((tally.total_ms / tally.timed).into())),
+            ejections: ejections.collect(),
         }
     }
 }

@@ -6,6 +6,7 @@ use callboard_proto::good_calls::{Comparison, Share, TOLERANCE, USUAL_CALLS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::causes::Causes;
 use super::episode::{Episode, Moment, present_episode};
 use super::pair::{Pair, Route, is_named_route};
 use super::series::{PRESENT, Series, Span, Step};
@@ -48,6 +49,8 @@ enum Gauge {
     Replaced,
     /// Failures where nothing has ever worked.
     Unproven,
+    /// Failed attempts that callers have made up for.
+    Retried,
 }
 
 struct Rule {
@@ -63,18 +66,35 @@ struct Rule {
 
 /// The bad steps that tell a problem from a hiccup.
 pub const LASTING: usize = 4;
+/// The share of the calls to one route, or of one caller, that may be bad without a reason.
+pub(super) const ROUTE_TOLERANCE: f64 = 0.05;
+/// The share of the calls that may fail where nothing has ever worked.
+const UNPROVEN_TOLERANCE: f64 = 0.1;
 const NEVER: f64 = f64::INFINITY;
 
 /// The first critical finding describes the service, or else the first.
-const RULES: [Rule; 8] = [
+const RULES: [Rule; 9] = [
     Rule::new(Gauge::Broken, Scope::Service, 2.0 * TOLERANCE, 1, 0.25),
     Rule::new(Gauge::Lost, Scope::Service, TOLERANCE, LASTING, 0.05),
-    Rule::new(Gauge::Lost, Scope::Route, 0.05, LASTING, 0.5),
-    Rule::new(Gauge::Lost, Scope::Caller, 0.05, LASTING, 0.5),
+    Rule::new(Gauge::Lost, Scope::Route, ROUTE_TOLERANCE, LASTING, 0.5),
+    Rule::new(Gauge::Lost, Scope::Caller, ROUTE_TOLERANCE, LASTING, 0.5),
     Rule::new(Gauge::Replaced, Scope::Route, 0.0, 2, 0.0),
-    Rule::new(Gauge::Unproven, Scope::Service, 0.1, 1, 0.5),
-    Rule::new(Gauge::Unproven, Scope::Caller, 0.1, 1, NEVER),
-    Rule::new(Gauge::Unproven, Scope::Route, 0.5, LASTING, NEVER),
+    Rule::new(Gauge::Unproven, Scope::Service, UNPROVEN_TOLERANCE, 1, 0.5),
+    Rule::new(Gauge::Unproven, Scope::Caller, UNPROVEN_TOLERANCE, 1, NEVER),
+    Rule::new(
+        Gauge::Unproven,
+        Scope::Route,
+        UNPROVEN_TOLERANCE,
+        LASTING,
+        NEVER,
+    ),
+    Rule::new(
+        Gauge::Retried,
+        Scope::Service,
+        ROUTE_TOLERANCE,
+        LASTING,
+        NEVER,
+    ),
 ];
 
 /// The calls of one caller to the judged service.
@@ -92,11 +112,32 @@ pub(super) struct Finding<'a> {
     /// None if it concerns all.
     pub(super) caller: Option<&'a str>,
     pub(super) route: Option<&'a str>,
+    /// The further routes with the same symptom, each with its caller.
+    pub(super) also: Vec<(&'a str, &'a str)>,
+    /// Whether it is about attempts that were retried, so that callers have lost nothing.
+    pub(super) is_retried: bool,
     pub(super) episode: Episode,
     pub(super) span: Span,
     /// The calls of that span, and those of them that have suffered.
     pub(super) present: Tally,
     pub(super) harmed: f32,
+}
+
+impl Finding<'_> {
+    /// The table of a pair that has the causes of such a finding.
+    pub(super) fn causes<'p>(&self, pair: &'p Pair) -> &'p Causes {
+        match self.symptom {
+            Symptom::Rejected => &pair.bad_calls,
+            _ if self.is_retried => &pair.retried,
+            _ => &pair.failures,
+        }
+    }
+
+    /// Whether it is about the calls of a caller to a route.
+    pub(super) fn covers(&self, caller: &str, route: &str) -> bool {
+        self.caller.is_none_or(|it| it == caller) && self.route.is_none_or(|it| it == route)
+            || self.also.contains(&(caller, route))
+    }
 }
 
 /// Returns the worst of what is wrong with a service.
@@ -107,14 +148,15 @@ pub(super) fn examine<'a>(callers: &[CallsOf<'a>], now: Moment) -> Option<Findin
 
     // Most services have no bad call of a kind, which spares the look at each route.
     let rules = RULES.iter().filter(|rule| rule.gauge.bad(&recent) > 0.0);
+    let mut of_routes = Vec::new();
     let findings = rules.filter_map(|rule| match rule.scope {
         Scope::Service if rule.gauge == Gauge::Unproven && has_worked => None,
         Scope::Service => rule.apply(&whole, None, now),
-        _ => worst(
-            callers
-                .iter()
-                .filter_map(|calls| rule.apply_to_caller(*calls, now)),
-        ),
+        Scope::Caller => worst(callers.iter().filter_map(|it| rule.of_caller(*it, now))),
+        Scope::Route => {
+            let found = callers.iter().flat_map(|it| rule.of_routes(*it, now));
+            worst(found.inspect(|it| of_routes.push((it.symptom, it.caller.zip(it.route)))))
+        }
     });
 
     // The causes of failures name their routes, but only a finding names a slow one.
@@ -122,6 +164,11 @@ pub(super) fn examine<'a>(callers: &[CallsOf<'a>], now: Moment) -> Option<Findin
         let is_slow_route = it.symptom == Symptom::Slow && it.route.is_some();
         (!it.is_critical, !is_slow_route)
     })?;
+    if let Some(own) = finding.route {
+        let alike = of_routes.into_iter().filter(|it| it.0 == finding.symptom);
+        let places = alike.filter_map(|(_, place)| place);
+        finding.also = places.filter(|(_, route)| *route != own).collect();
+    }
 
     // The name may be mistyped.
     if !has_worked && is_mostly(callers, &finding, &[FailureCount::NO_INSTANCE]) {
@@ -132,10 +179,9 @@ pub(super) fn examine<'a>(callers: &[CallsOf<'a>], now: Moment) -> Option<Findin
 
 /// Whether most harmed calls of a finding have failed for causes that begin with these words.
 pub(super) fn is_mostly(callers: &[CallsOf<'_>], finding: &Finding<'_>, causes: &[&str]) -> bool {
-    let steps = callers.iter().flat_map(|calls| &calls.pair.failures);
-    let rows = steps
-        .filter(|(step, _)| finding.span.contains(step))
-        .flat_map(|(_, rows)| rows)
+    let rows = callers
+        .iter()
+        .flat_map(|calls| finding.causes(calls.pair).within(finding.span.clone()))
         .filter(|row| causes.iter().any(|it| row.cause.starts_with(it)));
     rows.map(|row| row.calls as f32).sum::<f32>() > finding.harmed / 2.0
 }
@@ -173,6 +219,7 @@ impl Gauge {
             Gauge::Lost => calls.lost(),
             Gauge::Replaced => calls.turned_away,
             Gauge::Unproven => calls.unproven,
+            Gauge::Retried => calls.retried,
         }
     }
 }
@@ -194,25 +241,26 @@ impl Rule {
         }
     }
 
-    fn apply_to_caller<'a>(&self, calls: CallsOf<'a>, now: Moment) -> Option<Finding<'a>> {
+    fn of_caller<'a>(&self, calls: CallsOf<'a>, now: Moment) -> Option<Finding<'a>> {
         let CallsOf { caller, pair } = calls;
-        let finding = if self.scope == Scope::Route {
-            let named = pair.routes.iter().filter(|(name, _)| is_named_route(name));
-            worst(named.filter_map(|(name, route)| {
-                Some(Finding {
-                    route: Some(name),
-                    ..self.apply(&route.series, Some(route), now)?
-                })
-            }))
-        } else if self.gauge == Gauge::Unproven && (pair.is_public || pair.has_worked()) {
-            None
-        } else {
-            self.apply(&pair.total, None, now)
-        };
-
+        if self.gauge == Gauge::Unproven && (pair.is_public || pair.has_worked()) {
+            return None;
+        }
         Some(Finding {
             caller: Some(caller),
-            ..finding?
+            ..self.apply(&pair.total, None, now)?
+        })
+    }
+
+    fn of_routes<'a>(&self, calls: CallsOf<'a>, now: Moment) -> impl Iterator<Item = Finding<'a>> {
+        let routes = calls.pair.routes.iter();
+        let named = routes.filter(|(name, _)| is_named_route(name));
+        named.filter_map(move |(name, route)| {
+            Some(Finding {
+                caller: Some(calls.caller),
+                route: Some(name),
+                ..self.apply(&route.series, Some(route), now)?
+            })
         })
     }
 
@@ -236,7 +284,7 @@ impl Rule {
             Gauge::Lost => symptom_of(&present),
             Gauge::Replaced => Symptom::Rejected,
             Gauge::Unproven if present.failed < harmed / 2.0 => Symptom::Rejected,
-            Gauge::Broken | Gauge::Unproven => Symptom::Failing,
+            Gauge::Broken | Gauge::Unproven | Gauge::Retried => Symptom::Failing,
         };
 
         // Calls that are only a little late have been served after all.
@@ -252,6 +300,8 @@ impl Rule {
             is_critical,
             caller: None,
             route: None,
+            also: Vec::new(),
+            is_retried: self.gauge == Gauge::Retried,
             episode,
             span,
             present,
@@ -265,6 +315,9 @@ impl Rule {
             let comparison = match self.gauge {
                 Gauge::Unproven => {
                     Comparison::at_most(Share::new(bad, calls.calls), self.tolerance)
+                }
+                Gauge::Retried => {
+                    Comparison::at_most(Share::new(bad, calls.calls + bad), self.tolerance)
                 }
                 _ => calls.compare(bad, self.tolerance),
             };

@@ -1,4 +1,4 @@
-//! The last summary of each process, which has the present rates and instances, and the history of
+//! The last summary of each process, which has its present state, and the history of
 //! them all. Both have a bound on memory.
 
 use std::sync::Arc;
@@ -43,6 +43,9 @@ pub(super) struct StoredSummary {
     /// A bit for each of its services that its token may read.
     readable: u128,
     size: usize,
+    /// When it began to count, and how long the ledger had held it back.
+    pub(super) counted: Instant,
+    pub(super) held: Duration,
     expires: Instant,
 }
 
@@ -64,7 +67,7 @@ impl TrafficTable {
         receipt.detailed = true;
         receipt.diagnoses = true;
         receipt.counts_good_calls = true;
-        if let Some(mut stored) = self.admit(summary, &may_read, now) {
+        if let Some(mut stored) = self.admit(summary, &may_read, Duration::ZERO, now) {
             // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
                 bits << 1 | u128::from(may_read(&calls.service))
@@ -75,13 +78,13 @@ impl TrafficTable {
         receipt
     }
 
-    /// Replaces the calls that a process has served.
-    pub(super) fn put_served(&mut self, summary: TrafficSummary, now: Instant) {
+    /// Replaces the calls that a process has served, which the ledger has `held` back until now.
+    pub(super) fn put_served(&mut self, summary: TrafficSummary, held: Duration, now: Instant) {
         let key = (summary.caller.clone(), summary.process.clone());
         self.size -= self.served.remove(&key).map_or(0, |stored| stored.size);
 
         if !summary.served.is_empty()
-            && let Some(stored) = self.admit(summary, |_| true, now)
+            && let Some(stored) = self.admit(summary, |_| true, held, now)
         {
             self.served.insert(key, stored);
         }
@@ -125,6 +128,7 @@ impl TrafficTable {
         &mut self,
         mut summary: TrafficSummary,
         may_read: impl Fn(&str) -> bool,
+        held: Duration,
         now: Instant,
     ) -> Option<StoredSummary> {
         for (name, calls) in rows(&summary) {
@@ -132,6 +136,8 @@ impl TrafficTable {
                 name,
                 is_credible: may_read(&calls.service),
                 is_public: name == OUTSIDE || summary.edge.is_some(),
+                period_s: f64::from(summary.period_ms) / 1000.0,
+                held_s: held.as_secs_f64(),
             };
             if !self.history.add(caller, calls, now) {
                 self.note_full(now);
@@ -141,6 +147,7 @@ impl TrafficTable {
         for calls in rows_mut(&mut summary) {
             calls.routes = Vec::new();
             calls.failures = Vec::new();
+            calls.retried = Vec::new();
         }
 
         let size = size(&summary);
@@ -154,6 +161,8 @@ impl TrafficTable {
             summary: Arc::new(summary),
             readable: 0,
             size,
+            counted: now,
+            held,
             // Two and a half intervals, so that one summary may be lost.
             expires: now + Duration::from_millis(self.interval_ms().into()) * 5 / 2,
         })

@@ -1,6 +1,6 @@
 //! The calls of some time by their outcome: the unit of the history.
 
-use callboard_proto::api::traffic::{FailureCount, RouteCalls, ServiceCalls};
+use callboard_proto::api::traffic::{RouteCalls, ServiceCalls};
 use callboard_proto::good_calls::{Comparison, Outcomes, Share, Usual};
 use callboard_proto::text_facts::CallStatus;
 
@@ -16,6 +16,8 @@ pub(super) struct Tally {
     pub(super) unanswered: f32,
     /// Those with a status of 4xx that are not counted as failed.
     pub(super) rejected: f32,
+    /// The failed attempts that a retry has followed. Not part of `calls`.
+    pub(super) retried: f32,
 
     /// The calls that could have been good. The next three are those of them that were not.
     pub(super) wanted: f32,
@@ -44,6 +46,8 @@ pub(super) struct Tally {
     pub(super) logarithms: f32,
     /// The same sum for the factors by which they were slower than usual.
     pub(super) slowdown: f32,
+    /// For an instance, the plain sum of those milliseconds.
+    pub(super) total_ms: f32,
 }
 
 impl Tally {
@@ -70,7 +74,7 @@ impl Tally {
         tally.served = calls.served as f32;
         tally.turned_away = calls.turned_away as f32;
 
-        let failed = (tally.failed - repeated(service, &row.route)).max(0.0);
+        let failed = tally.failed;
         if has_worked {
             tally.broken = failed;
             tally.doubtful = doubtful(service, &row.route).min(failed);
@@ -104,6 +108,7 @@ impl Tally {
         self.failed += other.failed;
         self.unanswered += other.unanswered;
         self.rejected += other.rejected;
+        self.retried += other.retried;
         self.wanted += other.wanted;
         self.broken += other.broken;
         self.late += other.late;
@@ -118,6 +123,7 @@ impl Tally {
         self.timed += other.timed;
         self.logarithms += other.logarithms;
         self.slowdown += other.slowdown;
+        self.total_ms += other.total_ms;
     }
 
     /// The wanted calls that were not good.
@@ -146,28 +152,11 @@ impl Tally {
     }
 }
 
-/// An attempt that gets no connection is repeated at another instance, so no caller suffers from it
-/// while one is healthy.
-fn repeated(service: &ServiceCalls, route: &str) -> f32 {
-    let unsent = failures(service, route, |cause| cause == FailureCount::NO_CONNECTION);
-    let mut endpoints = service.endpoints.iter();
-    if unsent > 0.0 && endpoints.any(|at| at.calls > 0 && at.errors == 0 && at.unanswered == 0) {
-        unsent
-    } else {
-        0.0
-    }
-}
-
+/// The failures on a route whose status may be right. Without rows of routes, the empty one has all.
 fn doubtful(service: &ServiceCalls, route: &str) -> f32 {
-    failures(service, route, |cause| {
-        CallStatus::of_cause(cause).is_some_and(CallStatus::is_doubtful)
-    })
-}
-
-/// The failures of some causes on a route. Without rows of routes, the empty one has all.
-fn failures(service: &ServiceCalls, route: &str, is_counted: impl Fn(&str) -> bool) -> f32 {
     let rows = service.failures.iter();
-    rows.filter(|row| (row.route == route || service.routes.is_empty()) && is_counted(&row.cause))
+    rows.filter(|row| row.route == route || service.routes.is_empty())
+        .filter(|row| CallStatus::of_cause(&row.cause).is_some_and(CallStatus::is_doubtful))
         .map(|row| row.calls as f32)
         .sum()
 }

@@ -13,7 +13,7 @@ fn summary(caller: &str, process: &str, period_ms: u32, calls: &Value) -> Traffi
     serde_json::from_value(summary).unwrap()
 }
 
-fn shown(table: &TrafficTable, hidden: &str) -> Value {
+fn shown(table: &TrafficTable, hidden: &str, now: Instant) -> Value {
     let selection = Selection {
         service: Some("db"),
         caller: None,
@@ -21,7 +21,7 @@ fn shown(table: &TrafficTable, hidden: &str) -> Value {
     json!(report(
         table,
         selection,
-        Instant::now(),
+        now,
         |_, name| name != hidden,
         |_, _| false
     ))
@@ -185,22 +185,14 @@ fn processes_add_up_as_far_as_they_are_readable() {
             {"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"},
         ],
     });
-    for (caller, process, period) in [
-        ("web", "a", 1),
-        ("web", "a", 5000),
-        ("web", "b", 10_000),
-        ("job", "a", 1000),
-    ] {
-        assert!(
-            table
-                .put(summary(caller, process, period, &calls), |_| true, now)
-                .stored
-        );
+    for (caller, process) in [("web", "a"), ("web", "b"), ("job", "a")] {
+        let receipt = table.put(summary(caller, process, 5000, &calls), |_| true, now);
+        assert!(receipt.stored);
     }
-    assert_eq!(shown(&table, "")["Services"][0]["Rate"], 130.0);
-    let of_web = shown(&table, "job");
+    assert_eq!(shown(&table, "", now)["Services"][0]["Rate"], 60.0);
+    let of_web = shown(&table, "job", now);
     let expected = json!([{
-        "Service": "db", "Processes": 2, "Rate": 30.0, "ErrorShare": 0.1, "UnansweredShare": 0.04,
+        "Service": "db", "Processes": 2, "Rate": 40.0, "ErrorShare": 0.1, "UnansweredShare": 0.04,
         "RejectedShare": 0.0,
         "P50Ms": 7.5, "P99Ms": 9.95, "Ejected": 1,
     }]);
@@ -209,25 +201,55 @@ fn processes_add_up_as_far_as_they_are_readable() {
         of_web["Endpoints"][0]["Ejections"],
         json!([{"Caller": "web", "Cause": "failures", "Processes": 2}])
     );
-    assert_eq!(shown(&table, "n1")["Endpoints"], json!([]));
-    assert_eq!(shown(&table, "db")["Edges"], json!([]));
+    assert_eq!(shown(&table, "n1", now)["Endpoints"], json!([]));
+    assert_eq!(shown(&table, "db", now)["Edges"], json!([]));
 }
 
 #[test]
-fn a_silent_process_stops_counting_before_its_edge_goes() {
+fn calls_count_for_the_present_and_their_pair_stays_for_five_minutes() {
+    // One that falls silent is taken to go on for an interval. One that has ended is not.
+    for (is_last, expected) in [(false, 7.0), (true, 3.5)] {
+        let mut table = TrafficTable::default();
+        let start = Instant::now();
+        let mut calls = summary("web", "a", 5000, &json!({"Service": "db", "Calls": 35}));
+        calls.last = is_last;
+        table.put(calls, |_| true, start);
+
+        let mut rate = |seconds| {
+            let now = start + Duration::from_secs(seconds);
+            shown(&table.at(now), "", now)["Edges"][0]["Rate"].as_f64()
+        };
+        assert_eq!(rate(5), Some(expected));
+        assert_eq!(
+            [rate(15), rate(30), rate(301)],
+            [Some(1.75), Some(0.0), None]
+        );
+    }
+}
+
+#[test]
+fn a_caller_that_has_stopped_hides_no_later_failures() {
     let mut table = TrafficTable::default();
-    let now = Instant::now();
-    table.put(
-        summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})),
-        |_| true,
-        now,
-    );
-    let mut rate = |seconds| {
-        shown(&table.at(now + Duration::from_secs(seconds)), "")["Edges"][0]["Rate"].as_f64()
-    };
+    let start = Instant::now();
+    let earlier = json!({"Service": "db", "Calls": 900, "Errors": 1,
+        "Failures": [{"Cause": "timeout", "Calls": 1}],
+        "Endpoints": [{"ID": "db-2", "Node": "n2", "Calls": 900, "Errors": 1}]});
+    table.put(summary("job", "a", 5000, &earlier), |_| true, start);
+
+    let failures = json!([{"Cause": "status 500", "Calls": 1}]);
+    let present = json!({"Service": "db", "Calls": 500, "Errors": 1, "Failures": failures,
+        "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 499},
+            {"ID": "db-2", "Node": "n2", "Calls": 1, "Errors": 1, "Ejected": "outlier"}]});
+    let mut now = start;
+    for _ in 0..8 {
+        now += Duration::from_secs(5);
+        table.put(summary("web", "a", 5000, &present), |_| true, now);
+        assert_ne!(verdict(&mut table, now, "", ""), "");
+    }
     assert_eq!(
-        [rate(11), rate(13), rate(301)],
-        [Some(7.0), Some(0.0), None]
+        verdict(&mut table, now, "", ""),
+        "warning: 1 instance is ejected; db-2 on n2: 6 of 6 calls failed, ejected by web (worse \
+         than the other instances); cause: status 500 (6)"
     );
 }
 
@@ -247,13 +269,13 @@ fn a_full_table_says_so_and_recovers() {
         refused.next_ms > 9000,
         "many processes report less often: {refused:?}"
     );
-    assert_eq!(shown(&table, "")["Incomplete"], true);
+    assert_eq!(shown(&table, "", now)["Incomplete"], true);
     assert!(
         table
             .put(large, |_| true, now + Duration::from_secs(61))
             .stored
     );
-    assert_eq!(shown(&table, "")["Incomplete"], false);
+    assert_eq!(shown(&table, "", now)["Incomplete"], false);
 }
 
 #[test]

@@ -155,6 +155,7 @@ fn validate_calls(calls: &ServiceCalls) -> Result<(), String> {
     ServiceName::parse(&calls.service).map_err(|error| format!("Invalid Service: {error}"))?;
 
     validate_failures("Failures", &calls.failures)?;
+    validate_failures("Retried", &calls.retried)?;
     for endpoint in &calls.endpoints {
         validate_failures("BadCalls", &endpoint.bad_calls)?;
         if !endpoint.routes.iter().all(|row| is_text(&row.route)) {
