@@ -98,9 +98,9 @@ pub(crate) fn next(
 /// The calls of the present step, and the crashes of all steps.
 pub(crate) fn figures(evidence: &Evidence) -> Figures {
     let BothVersions { mut old, new } = evidence.step.calls;
-    // At 100 % the new version is compared with the earlier calls of the old one.
+    // At 100 % the new version is compared with the old one in the step before.
     if evidence.step.percent == 100 {
-        old = evidence.total().old;
+        old = evidence.before_full_load().old;
     }
     Figures {
         old: tally(old, &evidence.old_crashes),

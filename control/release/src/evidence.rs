@@ -243,6 +243,13 @@ impl Evidence {
         BothVersions::of(self.all_windows())
     }
 
+    /// The calls of the last step in which both versions had some.
+    pub(crate) fn before_full_load(&self) -> BothVersions {
+        let shared = || self.all_windows().filter(|it| !it.has_full_load);
+        let last = shared().map(|window| window.step).max();
+        BothVersions::of(shared().filter(|window| Some(window.step) == last))
+    }
+
     /// The doubtful cause, such as `status 404`, with which most calls to the new version end in
     /// this step.
     pub(crate) fn prevailing_doubt(&self) -> Option<&str> {

@@ -1,15 +1,15 @@
 //! Whether the new version has fewer good calls than the old one: in all, and on single routes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_diagnosis::traffic::{Episode, LASTING, Moment, Step, present_episode};
-use callboard_proto::good_calls::{Comparison, LIKELY, MARGIN, Share, USUAL_CALLS};
+use callboard_proto::good_calls::{Comparison, Histogram, LIKELY, MARGIN, Share, USUAL_CALLS};
 
 use super::finding::{Against, Finding, Strength};
-use super::gauge::{Gauge, Reference, Test};
+use super::gauge::{Gauge, Reference, Test, Version};
 use super::warm_up::{first_warm, is_improving};
 use super::words::{describe, typical_ms};
-use crate::evidence::{Evidence, Side, Source, Window};
+use crate::evidence::{Evidence, Side, Source, Times, Window};
 use crate::plan::{ReleasePlan, last_comparison};
 
 /// From this score on, a step waits for more calls.
@@ -73,30 +73,49 @@ fn reference<'a>(
 
     let routes = evidence.routes.iter();
     let bounds = routes.filter_map(|(name, route)| Some((name.as_str(), route.bound_ms()?)));
-    Reference {
+    let mut reference = Reference {
         plan,
         evidence,
         source,
         windows,
         earlier,
         bounds: bounds.collect(),
+        slower_routes: BTreeSet::new(),
+    };
+    reference.slower_routes = slower_routes(&reference);
+    reference
+}
+
+/// The routes whose typical call takes longer at the new version than the plan allows.
+fn slower_routes<'a>(reference: &Reference<'a>) -> BTreeSet<&'a str> {
+    let mut times = BTreeMap::<&str, [Times; 2]>::new();
+    for window in &reference.windows {
+        for (route, new) in &window.new.routes {
+            let old = reference.old_in(window).routes.get(route);
+            if let (Some(old_ms), Some(new_ms)) =
+                (old.and_then(Histogram::typical_ms), new.typical_ms())
+            {
+                let [old_sum, new_sum] = times.entry(route).or_default();
+                old_sum.add(Times::new(new.calls(), old_ms));
+                new_sum.add(Times::new(new.calls(), new_ms));
+            }
+        }
     }
+
+    let allowed = |old: Times| Some(reference.plan.max_slowdown * old.typical_ms()?);
+    times.retain(|_, [old, new]| new.typical_ms() > allowed(*old));
+    times.into_keys().collect()
 }
 
 /// Most versions make some route do more, so the median of a single one is not tested.
 fn worst_routes(of_all: Test<'_>) -> Vec<&str> {
-    let Reference {
-        plan,
-        windows,
-        bounds,
-        ..
-    } = of_all.reference;
+    let reference = of_all.reference;
     let mut by_route = BTreeMap::<&str, f64>::new();
-    for Window { new, .. } in windows {
+    for Window { new, .. } in &reference.windows {
         if of_all.gauge == Gauge::Late {
             for (route, times) in &new.routes {
-                let bound_ms = bounds.get(route.as_str()).unwrap_or(&f64::INFINITY);
-                *by_route.entry(route).or_default() += times.above(plan.max_slowdown * bound_ms);
+                let bound_ms = reference.bound_ms(route, Version::New);
+                *by_route.entry(route).or_default() += bound_ms.map_or(0.0, |ms| times.above(ms));
             }
         } else if of_all.gauge != Gauge::Slower {
             for row in new.bad.iter().filter(|row| of_all.is_bad(row)) {

@@ -1,6 +1,6 @@
 //! The ways to count a version's bad calls, each beside the old version, window by window.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_diagnosis::traffic::Step;
 use callboard_proto::good_calls::{Comparison, Histogram, Share};
@@ -11,13 +11,13 @@ use crate::plan::ReleasePlan;
 /// Added to the times of both versions, so that a tiny difference aborts nothing.
 const FLOOR_MS: f64 = 1.0;
 
-/// Which calls are bad. The times of the new version are first divided by the plan's slowdown.
+/// Which calls are bad.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gauge {
     Failed,
     /// Doubtful calls count together with failures, so that a version may turn a 500 into a 400.
     FailedOrDoubtful,
-    /// Responses after the old version's median, of which there may be half.
+    /// Responses after the old version's median times the plan's slowdown, of which there may be half.
     Slower,
     /// Responses after the bound of their route.
     Late,
@@ -34,6 +34,14 @@ pub(super) struct Reference<'a> {
     pub(super) earlier: Option<Side>,
     /// The bounds of the routes whose times are compared, in milliseconds.
     pub(super) bounds: BTreeMap<&'a str, f64>,
+    /// The routes whose typical call has used up the plan's slowdown.
+    pub(super) slower_routes: BTreeSet<&'a str>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Version {
+    Old,
+    New,
 }
 
 /// One gauge on one route, or on all.
@@ -47,6 +55,18 @@ pub(super) struct Test<'a> {
 impl Reference<'_> {
     pub(super) fn old_in<'a>(&'a self, window: &'a Window) -> &'a Side {
         self.earlier.as_ref().unwrap_or(&window.old)
+    }
+
+    /// The time after which a response is late. The plan's slowdown excuses the slow calls of a
+    /// version that keeps to it. Any other is held to the bound at which `status` complains.
+    pub(super) fn bound_ms(&self, route: &str, version: Version) -> Option<f64> {
+        let is_excused = version == Version::New && !self.slower_routes.contains(route);
+        let factor = if is_excused {
+            self.plan.max_slowdown
+        } else {
+            1.0
+        };
+        Some(factor * self.bounds.get(route)?)
     }
 
     fn weighed(&self, comparison: Comparison, old_calls: f64) -> Comparison {
@@ -97,7 +117,7 @@ impl<'a> Test<'a> {
     }
 
     pub(super) fn of_new(&self, window: &Window) -> Share {
-        self.count(&window.new, self.reference.plan.max_slowdown)
+        self.count(&window.new, Version::New)
     }
 
     pub(super) fn of_reference(&self, window: &Window) -> Share {
@@ -105,7 +125,7 @@ impl<'a> Test<'a> {
     }
 
     pub(super) fn of_old(&self, old: &Side) -> Share {
-        let mut share = self.count(old, 1.0);
+        let mut share = self.count(old, Version::Old);
 
         // The old version has more calls, so more of its rows overflow and lose their route.
         if self.route.is_some() && !self.gauge.is_of_time() {
@@ -138,12 +158,12 @@ impl<'a> Test<'a> {
             .unwrap_or(own)
     }
 
-    fn count(&self, side: &Side, slowdown: f64) -> Share {
+    fn count(&self, side: &Side, version: Version) -> Share {
         if self.gauge.is_of_time() {
             let mut late = Share::default();
             for (route, times) in self.timed(side) {
-                if let Some(bound_ms) = self.reference.bounds.get(route) {
-                    late.add(Share::new(times.above(slowdown * bound_ms), times.calls()));
+                if let Some(bound_ms) = self.reference.bound_ms(route, version) {
+                    late.add(Share::new(times.above(bound_ms), times.calls()));
                 }
             }
             return late;

@@ -27,6 +27,10 @@ pub(super) enum Change {
     /// This share of the calls takes these milliseconds more.
     Stalls(f64, f64),
     RefusesConnections,
+    /// Its host does not respond, so that connections time out.
+    IsLost,
+    /// It redirects a page to itself with this status.
+    Loops(u16),
     /// The response has status 200, but its caller fails on it.
     WrongBody,
     /// It calls this route too, so many times, and ignores the responses.
@@ -53,6 +57,8 @@ pub(super) struct Source {
 pub(super) enum Outsider {
     Edge,
     Batch,
+    /// Its processes come and go.
+    Job,
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -13,6 +13,10 @@ pub(super) struct Graph {
     pub(super) instances: Vec<usize>,
     /// A route calls only later ones, but two services may call each other.
     pub(super) routes: Vec<Route>,
+    /// The service that is called over raw connections. It has one route, which stands for a query.
+    pub(super) database: Option<usize>,
+    /// Whether callers repeat a call that gets status 503 or no connection.
+    pub(super) has_retries: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -37,6 +41,8 @@ impl Graph {
         let mut graph = Self {
             instances: (0..services).map(|_| random.usize(1..=4)).collect(),
             routes: Vec::new(),
+            database: None,
+            has_retries: random.bool(),
         };
 
         let weights: Vec<_> = (0..random.usize(2..=4))
@@ -60,7 +66,25 @@ impl Graph {
                 graph.routes[caller].calls.push(route);
             }
         }
+        if random.bool() {
+            graph.add_database(random);
+        }
         graph
+    }
+
+    fn add_database(&mut self, random: &mut Rng) {
+        let database = self.instances.len();
+        self.instances.push(1);
+        self.database = Some(database);
+
+        let query = self.add_route(database, random);
+        self.routes[query].median_ms = scale(random, 0.5, 20.0);
+        self.routes[query].not_found = 0.0;
+        self.routes[query].failing = 0.0;
+        let callers = random.usize(1..=3);
+        for caller in random.choose_multiple(0..query, callers) {
+            self.routes[caller].calls.push(query);
+        }
     }
 
     /// Adds a route that nothing calls yet, and returns its number.

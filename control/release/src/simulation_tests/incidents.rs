@@ -1,49 +1,109 @@
-//! Faults whose place the first problem must name, and harmless events that must raise none.
+//! Faults whose place and cause the first problem must name, and harmless events that must raise none.
 
 use callboard_diagnosis::traffic::CallProblem;
 
-use super::effect::{Change, Effect, Instances, Manner, Outsider, Source};
+use super::effect::Instances::First;
+use super::effect::{Change, Effect, Manner, Outsider, Source};
 use super::graph::FRONT;
 use super::site::{Needs, Site};
 use super::world::name;
 use super::{Group, Kind, Verdict};
 
-pub(super) const FAULTS: Group<()> = Group {
+/// What the problem of a fault must say besides its service.
+pub(super) struct Truth {
+    /// For each entry, one of its words is in the sentence.
+    words: Vec<Vec<String>>,
+    /// Whether callers lose nothing, so that it must not be critical.
+    is_hidden: bool,
+}
+
+impl Truth {
+    fn says(words: &[&str]) -> Self {
+        let none = Self {
+            words: Vec::new(),
+            is_hidden: false,
+        };
+        none.and(words)
+    }
+
+    fn and(mut self, words: &[&str]) -> Self {
+        self.words
+            .push(words.iter().map(|it| (*it).to_owned()).collect());
+        self
+    }
+
+    fn on_route(self, site: &Site, route: usize) -> Self {
+        self.and(&[&site.world.graph.routes[route].path])
+    }
+
+    fn hidden(self) -> Self {
+        Self {
+            is_hidden: true,
+            ..self
+        }
+    }
+
+    fn is_told_by(&self, problem: &CallProblem, has_flood: bool) -> bool {
+        let sentence = problem.sentence();
+        let has_words = |words: &Vec<String>| words.iter().any(|it| sentence.contains(it));
+        let flood = problem.preceded_by.as_ref().map(|it| it.subject.as_str());
+        self.words.iter().all(has_words)
+            && flood == has_flood.then_some("batch")
+            && !(self.is_hidden && problem.critical)
+    }
+}
+
+const SLOW: &[&str] = &[
+    "instead of",
+    "far longer",
+    "no response",
+    "timeout",
+    "cancelled",
+];
+const FIRST_INSTANCE: &[&str] = &["old0 on"];
+
+pub(super) const FAULTS: Group<Truth> = Group {
     title: "Fault",
-    aim: "Named",
+    aim: "Place and cause",
     kinds: &[
         Kind::new("10 to 100 % of the calls fail", Needs::Nothing, |site| {
             let share = site.scale(0.1, 1.0);
             site.add(site.at_service(Change::Status(500, share)));
+            Truth::says(&["status 500"])
         }),
         Kind::new("a route fails", Needs::Nothing, |site| {
             site.add(site.at_route(Change::Status(500, 1.0)));
+            Truth::says(&["status 500"]).on_route(site, site.route)
         }),
         Kind::new("an instance fails", Needs::Instances, |site| {
-            site.add(
-                site.at_service(Change::Status(500, 1.0))
-                    .at(Instances::First),
-            );
+            site.add(site.at_service(Change::Status(500, 1.0)).at(First));
+            Truth::says(&["status 500"]).and(FIRST_INSTANCE)
         }),
         Kind::new("connections are refused", Needs::Nothing, |site| {
             site.add(site.at_service(Change::RefusesConnections));
+            Truth::says(&["no connection"])
         }),
         Kind::new("all calls get 401", Needs::Nothing, |site| {
             site.add(site.at_service(Change::Status(401, 1.0)));
+            Truth::says(&["status 401"])
         }),
         Kind::new("a route gets 404 or 302", Needs::Nothing, |site| {
             let status = if site.world.random.bool() { 404 } else { 302 };
             site.add(site.at_route(Change::Status(status, 1.0)));
+            Truth::says(&[&format!("status {status}")]).on_route(site, site.route)
         }),
         Kind::new("10 to 100 times slower", Needs::Nothing, |site| {
             let factor = site.scale(10.0, 100.0);
             site.add(site.at_service(Change::Slower(factor, 200.0)));
+            Truth::says(SLOW)
         }),
         Kind::new("a tenth stalls for 3 s", Needs::Nothing, |site| {
             site.add(site.at_service(Change::Stalls(0.1, 3000.0)));
+            Truth::says(SLOW)
         }),
         Kind::new("all calls hang", Needs::Nothing, |site| {
             site.add(site.at_service(Change::Stalls(1.0, 600_000.0)));
+            Truth::says(SLOW)
         }),
         Kind::new("slower than visitors wait", Needs::Visitors, |site| {
             let graph = &site.world.graph;
@@ -52,12 +112,88 @@ pub(super) const FAULTS: Group<()> = Group {
                 .fold(200.0, f64::max);
             site.world.patience_ms = 2.6 * longest_ms;
             site.add(site.at_service(Change::Slower(1.0, 2.5 * longest_ms)));
+            Truth::says(SLOW)
         }),
         Kind::new("a batch job floods it", Needs::Nothing, |site| {
             let rate = site.rate * site.scale(3.0, 6.0);
             let flood = Source::new(Outsider::Batch, site.route, rate, Manner::Ordinary);
             site.world.sources.push(flood);
             site.add(site.at_service(Change::Slower(10.0, 500.0)));
+            Truth::says(SLOW)
+        }),
+        Kind::new(
+            "an instance gives 503, which is retried",
+            Needs::Retries,
+            |site| {
+                site.add(site.at_service(Change::Status(503, 1.0)).at(First));
+                Truth::says(&["status 503"]).and(FIRST_INSTANCE).hidden()
+            },
+        ),
+        Kind::new(
+            "10 to 20 % get 503, which is retried",
+            Needs::Retries,
+            |site| {
+                let share = site.scale(0.1, 0.2);
+                site.add(site.at_service(Change::Status(503, share)));
+                Truth::says(&["status 503"]).hidden()
+            },
+        ),
+        Kind::new("the host of an instance is lost", Needs::Retries, |site| {
+            site.add(site.at_service(Change::IsLost).at(First));
+            Truth::says(&["no connection"]).and(FIRST_INSTANCE)
+        }),
+        Kind::new(
+            "the host of the database is lost",
+            Needs::Database,
+            |site| {
+                site.add(site.at_service(Change::IsLost));
+                Truth::says(&["no connection"])
+            },
+        ),
+        Kind::new("the database is blocked", Needs::Database, |site| {
+            site.add(site.at_service(Change::Stalls(1.0, 600_000.0)));
+            Truth::says(SLOW)
+        }),
+        Kind::new(
+            "a caller stops, then an instance fails",
+            Needs::Instances,
+            |site| {
+                let calls = Source::new(
+                    Outsider::Batch,
+                    site.route,
+                    3.0 * site.rate,
+                    Manner::Ordinary,
+                );
+                site.world.sources.push(calls);
+                for _ in 0..3 {
+                    site.look();
+                }
+                site.world.sources.pop();
+                site.add(site.at_service(Change::Status(500, 1.0)).at(First));
+                Truth::says(&["status 500"]).and(FIRST_INSTANCE)
+            },
+        ),
+        Kind::new("an instance fails on one route", Needs::Instances, |site| {
+            site.add(site.at_route(Change::Status(500, 1.0)).at(First));
+            Truth::says(FIRST_INSTANCE).on_route(site, site.route)
+        }),
+        Kind::new("a new route never works", Needs::Visitors, |site| {
+            let route = site.new_route(FRONT);
+            let rate = (site.rate * site.scale(0.01, 0.2)).max(0.1);
+            let visitors = Source::new(Outsider::Edge, route, rate, Manner::Gets(500));
+            site.world.sources.push(visitors);
+            Truth::says(&["status 500"]).on_route(site, route)
+        }),
+        Kind::new("pages redirect to themselves", Needs::Visitors, |site| {
+            let status = [301, 302, 308][site.world.random.usize(..3)];
+            let all = site.at_service(Change::Loops(status));
+            let effect = if site.world.random.bool() {
+                all
+            } else {
+                all.on(site.route)
+            };
+            site.add(effect);
+            Truth::says(&[&format!("status {status}")])
         }),
     ],
     run: run_fault,
@@ -127,6 +263,16 @@ pub(super) const HARMLESS: Group<()> = Group {
         Kind::new("a cache makes it faster", Needs::Nothing, |site| {
             site.add(site.at_service(Change::Caches(0.9)));
         }),
+        Kind::new("short jobs come and go", Needs::Nothing, |site| {
+            let jobs = Source::new(Outsider::Job, site.route, site.rate, Manner::Ordinary);
+            site.world.sources.push(jobs);
+        }),
+        Kind::new("a page moves", Needs::Visitors, |site| {
+            site.add(site.at_route(Change::Status(301, 1.0)));
+        }),
+        Kind::new("2 % get 503, which is retried", Needs::Retries, |site| {
+            site.add(site.at_service(Change::Status(503, 0.02)));
+        }),
     ],
     run: run_harmless,
 };
@@ -147,9 +293,9 @@ fn change_visitors(site: &mut Site, least: f64, most: f64) {
 
 /// The first problem is read 10 s after the first alarm, when all callers have reported. In a third
 /// of the runs, a new leader must then find it again.
-fn run_fault(site: &mut Site, cause: fn(&mut Site)) -> Verdict {
+fn run_fault(site: &mut Site, cause: fn(&mut Site) -> Truth) -> Verdict {
     site.settle();
-    cause(site);
+    let truth = cause(site);
     let began = site.world.second;
     let has_flood = site
         .world
@@ -159,12 +305,19 @@ fn run_fault(site: &mut Site, cause: fn(&mut Site)) -> Verdict {
 
     let first = first_problem(site)?;
     let seconds = site.world.second - began - 10;
-    let is_flood_named = first
-        .preceded_by
-        .as_ref()
-        .is_some_and(|it| it.subject == "batch");
-    if first.service != name(site.service) || has_flood != is_flood_named {
-        return Err(format!("{}: {}", first.service, first.sentence()));
+    if first.service != name(site.service) {
+        return Err(format!(
+            "wrong place: {}: {}",
+            first.service,
+            first.sentence()
+        ));
+    }
+    if !truth.is_told_by(&first, has_flood) {
+        return Err(format!(
+            "wrong cause: {}: {}",
+            first.service,
+            first.sentence()
+        ));
     }
 
     if site.world.random.u8(..3) == 0 {

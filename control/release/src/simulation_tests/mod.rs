@@ -7,6 +7,7 @@
 #![allow(clippy::print_stdout, reason = "the tests print their tables")]
 
 mod effect;
+mod figures;
 mod graph;
 mod incidents;
 mod random;
@@ -75,8 +76,10 @@ impl Score {
 impl<T> Group<T> {
     /// Runs each kind with some seeds, and prints a table and each wrong result. Returns the
     /// percentage of the right ones. `CALLBOARD_EVENTS=stall,cache` runs only the kinds with such a word.
+    /// `CALLBOARD_ROUND=1` takes other seeds than those with which the judges are developed.
     fn simulate(&self, seeds: u64, rates: &Range<f64>) -> usize {
         let wanted = std::env::var("CALLBOARD_EVENTS").unwrap_or_default();
+        let round: u64 = std::env::var("CALLBOARD_ROUND").map_or(0, |it| it.parse().unwrap());
         let Self { title, aim, .. } = self;
         let mut table = format!(
             "| {title} | {aim}, below {FEW_CALLS} calls/s | {aim}, from {FEW_CALLS} on | Median \
@@ -90,7 +93,7 @@ impl<T> Group<T> {
             }
             let mut score = Score::default();
             let mut times = Vec::new();
-            for seed in (0..seeds).map(|run| 1000 * number + run) {
+            for seed in (0..seeds).map(|run| 1_000_000 * round + 1000 * number + run) {
                 let mut site = Site::new(seed, *needs, rates);
                 let verdict = (self.run)(&mut site, *cause);
                 score.add(site.rate, verdict.is_ok());
@@ -127,7 +130,7 @@ fn the_first_seed_of_each_kind_is_judged_rightly() {
 
 #[test]
 #[ignore = "takes minutes: cargo verify long judgments"]
-fn long_the_first_problem_names_the_place_of_a_fault() {
+fn long_the_first_problem_names_the_place_and_the_cause_of_a_fault() {
     assert!(incidents::FAULTS.simulate(INCIDENT_SEEDS, &RATES) >= 95);
 }
 

@@ -84,6 +84,18 @@ pub(super) const BAD: Group<Later> = Group {
                 Later::From(50, Effect::new(dependency, Change::Slower(10.0, 1000.0)))
             },
         ),
+        Kind::new(
+            "one page is late, and 10 times slower",
+            Needs::Visitors,
+            |site| {
+                // Its usual bound is about 160 ms, so twice that would let it pass.
+                let page = &mut site.world.graph.routes[site.route];
+                page.calls.clear();
+                page.median_ms = 25.0;
+                page.spread = 0.1;
+                route(site, Change::Slower(10.0, 0.0))
+            },
+        ),
     ],
     run: |site, version| run(site, version, false),
 };

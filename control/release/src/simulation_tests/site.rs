@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use callboard_diagnosis::traffic::{CallProblem, Selection, Traffic, report, validate};
+use callboard_diagnosis::traffic::{
+    CallProblem, Selection, Traffic, TrafficReport, report, validate,
+};
 use callboard_proto::api::traffic::TrafficSummary;
 use fastrand::Rng;
 
@@ -21,8 +23,12 @@ pub(super) enum Needs {
     Visitors,
     /// A route that another service calls.
     Caller,
-    /// A route that calls another service.
+    /// A route that calls another service by HTTP.
     Dependency,
+    /// Several instances, whose callers retry.
+    Retries,
+    /// Only this makes the database the place.
+    Database,
 }
 
 pub(super) struct Site {
@@ -45,12 +51,19 @@ impl Site {
             let graph = Graph::new(&mut random);
             let route = random.usize(..graph.routes.len());
             let service = graph.routes[route].service;
+            let is_database = |service| graph.database == Some(service);
             let fits = match needs {
+                Needs::Database => is_database(service),
+                _ if is_database(service) => false,
                 Needs::Nothing => true,
+                Needs::Retries => graph.has_retries && graph.instances[service] > 1,
                 Needs::Instances => graph.instances[service] > 1,
                 Needs::Visitors => route > 0 && graph.routes[route].visitors > 0.0,
                 Needs::Caller => service != FRONT,
-                Needs::Dependency => !graph.routes[route].calls.is_empty(),
+                Needs::Dependency => {
+                    let called = graph.routes[route].calls.first();
+                    called.is_some_and(|it| !is_database(graph.routes[*it].service))
+                }
             };
 
             let load = graph.load_of(service);
@@ -95,15 +108,18 @@ impl Site {
         for _ in 0..5 {
             self.tick();
         }
+        self.report().problems
+    }
+
+    pub(super) fn report(&mut self) -> TrafficReport {
         let table = self.traffic.at(self.now);
-        let report = report(
+        report(
             &table,
             Selection::default(),
             self.now,
             |_, _| true,
             |_, _| false,
-        );
-        report.problems
+        )
     }
 
     /// The place in words, with the calls a second of its service and its route.

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::balance::{
-    Balancer, BalancerSettings, Clock, Ejection, Endpoint, Outcome, PickGuard, PickRequest, Policy,
+    Balancer, BalancerSettings, Clock, Ejection, Endpoint, EndpointKey, Outcome, PickGuard,
+    PickRequest, Policy,
 };
-use callboard::http::StatusCode;
+use callboard::http::{HeaderMap, StatusCode, header};
+use callboard::internal::balance::OpenConnection;
 use callboard::internal::{PickGuardExt as _, Rejection, SimulatedReporter};
 use callboard::watch::Snapshot;
 use callboard_proto::api::traffic::{ComparedService, EdgeState, TrafficSummary};
@@ -23,6 +25,13 @@ use super::random::{gap, normal};
 const PERIOD: u64 = 5;
 /// How long a service waits for another, in milliseconds.
 const TIMEOUT_MS: f64 = 20_000.0;
+const CONNECT_TIMEOUT_MS: f64 = 1000.0;
+/// The attempts of a call at a site with retries.
+const ATTEMPTS: usize = 3;
+/// The requests that a browser makes before it gives up on a loop.
+const REDIRECTS: usize = 20;
+/// The chance that a process of the job ends in a second.
+const JOB_ENDS: f64 = 0.3;
 pub(super) const NODE: &str = "n1";
 
 pub(super) struct World {
@@ -37,6 +46,8 @@ pub(super) struct World {
     /// The calls that the new version has had.
     pub(super) at_new: f64,
     pub(super) second: u64,
+    /// The calls of outsiders, as these count them: when each has ended, and whether it has failed.
+    pub(super) outcomes: Vec<(f64, bool)>,
     clock: Clock,
     now_us: u64,
     /// By their time, and then their order.
@@ -49,20 +60,37 @@ pub(super) struct World {
 #[derive(Default)]
 struct Process {
     reporter: SimulatedReporter,
+    /// Counts the processes that have had its place.
+    generation: u64,
+    /// The second of its last summary, and one in which a summary is due.
+    reported: u64,
     phase: u64,
+    /// Its idle connections to the database, and its calls that have not ended.
+    pool: Vec<Connection>,
+    in_flight: usize,
     /// By service: the balancers of its old and its new instances.
     balancers: BTreeMap<usize, [Balancer; 2]>,
 }
 
 enum Event {
     Begins(Source),
-    Ends(Box<PickGuard>, End),
+    /// An attempt of a process ends. The text is its path.
+    Ends(usize, Box<PickGuard>, End, String),
+    QueryEnds(usize, Connection, End),
+}
+
+struct Connection {
+    picked: Box<PickGuard>,
+    counted: OpenConnection,
+    has_worked: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum End {
     Status(u16),
     WrongBody,
+    /// A redirect to the same page.
+    Loop(u16),
     Refused,
     Denied,
     TimedOut,
@@ -89,7 +117,7 @@ impl World {
     pub(super) fn new(graph: Graph, visitors: f64, mut random: Rng) -> Self {
         // The SDK draws the lengths of ejections.
         fastrand::seed(random.u64(..));
-        let processes = (0..graph.instances.len() + 2).map(|_| Process {
+        let processes = (0..graph.instances.len() + 3).map(|_| Process {
             phase: random.u64(..PERIOD),
             ..Process::default()
         });
@@ -115,6 +143,7 @@ impl World {
             release: None,
             at_new: 0.0,
             second: 0,
+            outcomes: Vec::new(),
             clock: Clock::manual(),
             now_us: 0,
             events: BTreeMap::new(),
@@ -139,17 +168,27 @@ impl World {
             self.advance(at_us);
             match event {
                 Event::Begins(source) => self.begin(source),
-                Event::Ends(picked, end) => finish(*picked, end),
+                Event::Ends(caller, picked, end, path) => {
+                    self.processes[caller].in_flight -= 1;
+                    finish(*picked, end, &path);
+                }
+                Event::QueryEnds(caller, connection, end) => {
+                    self.end_query(caller, connection, end)
+                }
             }
         }
         self.advance(end_us);
 
-        let due = (0..self.processes.len())
-            .filter(|it| self.processes[*it].phase == self.second % PERIOD);
-        let due: Vec<_> = due.collect();
-        due.into_iter()
-            .map(|process| self.summarize(process))
-            .collect()
+        let job = self.graph.instances.len() + Outsider::Job as usize;
+        let job_ends = self.processes[job].in_flight == 0 && self.random.f64() < JOB_ENDS;
+        let mut summaries = Vec::new();
+        for number in 0..self.processes.len() {
+            let is_last = number == job && job_ends;
+            if is_last || self.processes[number].phase == self.second % PERIOD {
+                summaries.push(self.summarize(number, is_last));
+            }
+        }
+        summaries
     }
 
     /// Makes one call now.
@@ -159,11 +198,19 @@ impl World {
             Manner::Cancels(ms) if self.random.f64() < 0.8 => ms * self.random.f64(),
             _ => self.patience_ms,
         };
-        let (end, _) = self.call(caller, source.route, source.manner, patience_ms);
+        let mut route = source.route;
+        for _ in 0..REDIRECTS {
+            let (end, ms) = self.call(caller, route, source.manner, patience_ms);
+            let has_failed = !matches!(end, End::Status(..500) | End::WrongBody | End::Loop(_));
+            let ended_s = (self.now_us as f64 / 1000.0 + ms) / 1000.0;
+            self.outcomes.push((ended_s, has_failed));
 
-        // The page has moved to the first route.
-        if end == End::Status(301) {
-            self.call(caller, 0, source.manner, patience_ms);
+            match end {
+                End::Loop(_) => {}
+                // The page has moved to the first route.
+                End::Status(301) if route != 0 => route = 0,
+                _ => break,
+            }
         }
     }
 
@@ -209,7 +256,8 @@ impl World {
             .collect()
     }
 
-    fn pick(&mut self, caller: usize, service: usize) -> PickGuard {
+    /// Avoids the `tried` endpoints while there are others.
+    fn pick(&mut self, caller: usize, service: usize, tried: &[EndpointKey]) -> PickGuard {
         if !self.processes[caller].balancers.contains_key(&service) {
             let empty =
                 Snapshot::empty_with(&name(service), Ejection::default(), self.clock.clone());
@@ -235,8 +283,10 @@ impl World {
                 .filter(|it| is_new(it.endpoint()) == to_new);
             to_new ^= members.all(|it| it.stats().is_ejected(self.clock.exact()));
         }
-        balancers[usize::from(to_new)]
-            .pick(&PickRequest::any())
+        let balancer = &balancers[usize::from(to_new)];
+        let untried = balancer.pick(&PickRequest::any().without(tried));
+        untried
+            .or_else(|_none_left| balancer.pick(&PickRequest::any()))
             .unwrap()
     }
 
@@ -249,35 +299,98 @@ impl World {
         patience_ms: f64,
     ) -> (End, f64) {
         let service = self.graph.routes[route].service;
-        let mut picked = self.pick(caller, service);
-        let changes = self.changes(route, picked.endpoint());
-        self.at_new += f64::from(u8::from(is_new(picked.endpoint())));
+        if self.graph.database == Some(service) {
+            return self.query(caller, route, patience_ms);
+        }
 
+        let mut tried = Vec::new();
+        let mut earlier_ms = 0.0;
+        loop {
+            let mut picked = self.pick(caller, service, &tried);
+            tried.push(picked.key());
+            let changes = self.changes(route, picked.endpoint());
+            self.at_new += f64::from(u8::from(is_new(picked.endpoint())));
+
+            let path = self.path(route, manner, &changes);
+            let earlier = Duration::from_secs_f64(earlier_ms / 1000.0);
+            SimulatedReporter::begin(&mut picked, "GET", &path, earlier);
+            let (end, ms) = match manner {
+                Manner::Gets(status) => (End::Status(status), 1.0),
+                Manner::Scans => (End::Status(404), 1.0),
+                Manner::Denied => (End::Denied, 1.0),
+                Manner::Ordinary | Manner::Cancels(_) => self.serve(route, &changes),
+            };
+            let (end, ms) = self.within(patience_ms - earlier_ms, caller, end, ms);
+
+            let may_retry = self.graph.has_retries && tried.len() < ATTEMPTS;
+            let is_retried = may_retry && matches!(end, End::Refused | End::Status(503));
+            if is_retried {
+                SimulatedReporter::retry(&mut picked);
+            }
+            self.processes[caller].in_flight += 1;
+            self.schedule(ms, Event::Ends(caller, Box::new(picked), end, path));
+            earlier_ms += ms;
+            if !is_retried {
+                return (end, earlier_ms);
+            }
+        }
+    }
+
+    fn path(&mut self, route: usize, manner: Manner, changes: &[Change]) -> String {
         let mut path = self.graph.routes[route].path.clone();
         if matches!(manner, Manner::Scans) {
             path.extend((0..4).map(|_| self.random.lowercase()));
         } else if changes.iter().any(|it| matches!(it, Change::Renamed)) {
             path.push_str("-next.js");
         }
-        SimulatedReporter::begin(&mut picked, "GET", &path);
+        path
+    }
 
-        let (mut end, mut ms) = match manner {
-            Manner::Gets(status) => (End::Status(status), 1.0),
-            Manner::Scans => (End::Status(404), 1.0),
-            Manner::Denied => (End::Denied, 1.0),
-            Manner::Ordinary | Manner::Cancels(_) => self.serve(route, &changes),
-        };
-        if ms > patience_ms {
-            let is_service = caller < self.graph.instances.len();
-            end = if is_service {
-                End::TimedOut
-            } else {
-                End::Cancelled
-            };
-            ms = patience_ms;
+    /// Ends a call early if its caller does not wait that long.
+    fn within(&self, patience_ms: f64, caller: usize, end: End, ms: f64) -> (End, f64) {
+        if ms <= patience_ms {
+            (end, ms)
+        } else if caller < self.graph.instances.len() {
+            (End::TimedOut, patience_ms)
+        } else {
+            (End::Cancelled, patience_ms)
         }
-        self.schedule(ms, Event::Ends(Box::new(picked), end));
+    }
+
+    /// Sends a query on an idle connection, or else on a new one.
+    fn query(&mut self, caller: usize, route: usize, patience_ms: f64) -> (End, f64) {
+        let connection = self.processes[caller].pool.pop().unwrap_or_else(|| {
+            let mut picked = Box::new(self.pick(caller, self.graph.routes[route].service, &[]));
+            Connection {
+                counted: SimulatedReporter::connect(&mut picked),
+                picked,
+                has_worked: false,
+            }
+        });
+
+        let changes = self.changes(route, connection.picked.endpoint());
+        let (end, ms) = self.serve(route, &changes);
+        let (end, ms) = self.within(patience_ms, caller, end, ms);
+        if end != End::Refused {
+            connection.counted.sent(100);
+        }
+        self.schedule(ms, Event::QueryEnds(caller, connection, end));
         (end, ms)
+    }
+
+    /// An error of the database is a response like any other. A pool closes a connection without one.
+    fn end_query(&mut self, caller: usize, mut connection: Connection, end: End) {
+        match end {
+            End::Refused => connection.picked.finish(Outcome::ConnectFailed),
+            End::TimedOut | End::Cancelled => drop(connection),
+            _ => {
+                connection.counted.received(1000);
+                if !std::mem::replace(&mut connection.has_worked, true) {
+                    connection.picked.record(Outcome::Success);
+                }
+                self.processes[caller].pool.push(connection);
+            }
+        }
     }
 
     fn changes(&self, route: usize, endpoint: &Endpoint) -> Vec<Change> {
@@ -307,6 +420,8 @@ impl World {
         for change in changes {
             match *change {
                 Change::RefusesConnections => return (End::Refused, 1.0),
+                Change::IsLost => return (End::Refused, CONNECT_TIMEOUT_MS),
+                Change::Loops(status) => return (End::Loop(status), 1.0),
                 Change::Status(status, share) if self.random.f64() < share => {
                     return (End::Status(status), 1.0);
                 }
@@ -362,7 +477,8 @@ impl World {
         self.now_us = to_us;
     }
 
-    fn summarize(&mut self, number: usize) -> TrafficSummary {
+    /// After its last summary, another process takes the place of this one.
+    fn summarize(&mut self, number: usize, is_last: bool) -> TrafficSummary {
         let process = &mut self.processes[number];
         let snapshots: Vec<_> = process
             .balancers
@@ -373,21 +489,42 @@ impl World {
         summary.caller = match number.checked_sub(self.graph.instances.len()) {
             None => name(number),
             Some(0) => "edge".to_owned(),
-            Some(_) => "batch".to_owned(),
+            Some(1) => "batch".to_owned(),
+            Some(_) => "job".to_owned(),
         };
         summary.edge = (summary.caller == "edge").then(EdgeState::default);
-        summary.process = number.to_string();
-        summary.period_ms = 1000 * PERIOD as u32;
+        summary.process = format!("{number}-{}", process.generation);
+        summary.period_ms = 1000 * (self.second - process.reported) as u32;
+        summary.last = is_last;
+
+        process.reported = self.second;
+        if is_last {
+            *process = Process {
+                generation: process.generation + 1,
+                reported: self.second,
+                phase: self.second % PERIOD,
+                ..Process::default()
+            };
+        }
         summary
     }
 }
 
-fn finish(mut picked: PickGuard, end: End) {
+fn finish(mut picked: PickGuard, end: End, path: &str) {
+    let respond = |picked, status, headers| {
+        SimulatedReporter::respond(picked, StatusCode::from_u16(status).unwrap(), &headers);
+    };
     match end {
-        End::Status(status) => {
-            SimulatedReporter::respond(picked, StatusCode::from_u16(status).unwrap());
+        End::Status(status) => respond(picked, status, HeaderMap::new()),
+        End::WrongBody => respond(picked, 200, HeaderMap::new()),
+        End::Loop(status) => {
+            let location = format!("https://shop.example{path}").try_into().unwrap();
+            respond(
+                picked,
+                status,
+                HeaderMap::from_iter([(header::LOCATION, location)]),
+            );
         }
-        End::WrongBody => SimulatedReporter::respond(picked, StatusCode::OK),
         End::Refused => picked.finish(Outcome::ConnectFailed),
         End::Denied => picked.record_rejection(Rejection::Denied),
         End::TimedOut => picked.timed_out(),
