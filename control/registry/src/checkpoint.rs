@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use callboard_proto::api::traffic::KnownProcess;
 use callboard_proto::bridge::BRIDGE;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;
@@ -98,6 +99,8 @@ struct Appendix {
     details: DetailList,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     lock_delays: BTreeMap<Text, LockDelay>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    known_processes: BTreeMap<Text, KnownProcess>,
 }
 
 /// Writes the same bytes as serde's default, but each value in one piece.
@@ -382,6 +385,7 @@ impl Registry {
 
         let mut fields = Appendix {
             lock_delays: self.lock_delays.clone().into_iter().collect(),
+            known_processes: self.known_processes.clone().into_iter().collect(),
             ..Appendix::default()
         };
         self.list_details(&mut fields.details);
@@ -524,6 +528,7 @@ impl Registry {
             registry.read_details(&rest);
             let fields: Appendix = appendix::take(&rest).0.unwrap_or_default();
             registry.lock_delays = fields.lock_delays.into_iter().collect();
+            registry.known_processes = fields.known_processes.into_iter().collect();
         }
 
         registry.verify().map_err(CheckpointError::Inconsistent)?;

@@ -180,6 +180,7 @@ impl Registry {
         match note {
             Note::Record(author) => return self.record(before, &author),
             Note::EndLockDelays(ended) => return self.end_lock_delays(&ended, touched),
+            Note::KnowProcesses(rows) => return self.know_processes(rows, touched),
             Note::Trim { now, limits } => self.trim(now, limits),
             Note::ForgetShortLived => {
                 self.history.forgets_after.get_or_insert(self.index);

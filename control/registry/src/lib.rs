@@ -67,6 +67,7 @@ mod federation;
 mod global;
 mod history;
 mod invariants;
+mod known_processes;
 mod kv;
 mod lock_delay;
 mod mesh;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use callboard_proto::api::traffic::KnownProcess;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
@@ -43,6 +44,8 @@ pub struct Registry {
     pub(crate) locks: OrdSet<(Text, Text)>,
     /// By key. Not part of the agreed state, because a release may lack them.
     pub(crate) lock_delays: OrdMap<Text, LockDelay>,
+    /// Not part of the agreed state either.
+    pub(crate) known_processes: OrdMap<Text, KnownProcess>,
     pub(crate) tombstones: Tombstones,
     pub(crate) config: ConfigTable,
     pub(crate) releases: ReleaseTable,

@@ -31,6 +31,8 @@ pub enum Topic {
     Sessions,
     /// Any lock delay.
     LockDelays,
+    /// The edges and workers that a leader expects. No reader waits on them.
+    KnownProcesses,
     /// A table of access control.
     Acl(AclTopic),
     /// Any prepared query.

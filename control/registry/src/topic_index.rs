@@ -31,6 +31,7 @@ impl Registry {
             | Topic::Autopilot
             | Topic::Decisions
             | Topic::LockDelays
+            | Topic::KnownProcesses
             | Topic::Primary
             | Topic::History => self.index(),
         }

@@ -70,6 +70,7 @@ impl Registry {
             | Topic::CaSerial
             | Topic::Autopilot
             | Topic::LockDelays
+            | Topic::KnownProcesses
             | Topic::Primary
             | Topic::Bridge
             | Topic::Acme(_)

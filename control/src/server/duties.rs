@@ -12,7 +12,7 @@ use callboard_cluster::{
 use callboard_node::datacenters::copies::Origin;
 use callboard_node::definitions::consul_data::ConsulData;
 use callboard_node::exec::Exec;
-use callboard_node::traffic::publish_verdicts;
+use callboard_node::traffic::{keep_known_processes, publish_verdicts};
 use callboard_node::{
     change_log, connect, dns, event, exec, health::check, health::presence_loss, health::session,
     local_state, telemetry,
@@ -180,6 +180,8 @@ impl Node {
         // Tells all callers, by a check, which instances fail the calls of other callers.
         let publish = publish_verdicts(self.cluster(), api.traffic.clone(), self.stop());
         tasks.duty("traffic verdicts", publish);
+        let keep = keep_known_processes(self.cluster(), api.traffic.clone(), self.stop());
+        tasks.duty("known edges", keep);
 
         // A presence is a request that a process keeps open to show that it is alive. When it ends,
         // the TTL checks and sessions of that process expire.

@@ -1,17 +1,19 @@
-//! Notes: what the history needs to know besides a command, and the end of lock delays.
+//! Notes: what the history needs to know besides a command, the end of lock delays, and the known
+//! edges.
 //!
-//! A note changes only those two tables: never an outcome, an index or another table. A release
+//! A note changes only those three tables: never an outcome, an index or another table. A release
 //! that ignores notes therefore reaches the same state otherwise.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
+use callboard_proto::api::traffic::KnownProcess;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
-/// An instruction for the history, or for lock delays.
+/// An instruction for the history, for lock delays, or for the known processes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Note {
     /// Records the versions that the command creates.
@@ -46,6 +48,8 @@ pub enum Note {
     ForgetShortLived,
     /// Ends lock delays, each by its key and the index at which it began.
     EndLockDelays(Vec<(Text, Index)>),
+    /// Sets or removes known processes, each by its key.
+    KnowProcesses(Vec<(Text, Option<KnownProcess>)>),
 }
 
 /// The token that made a write, and the time.

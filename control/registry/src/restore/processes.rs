@@ -29,6 +29,7 @@ impl Registry {
             }
         }
         self.lock_delays = present.lock_delays.clone();
+        self.known_processes = present.known_processes.clone();
 
         let steering = if is_own { present } else { &*self }.before_steering();
         if is_own {
