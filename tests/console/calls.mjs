@@ -41,7 +41,7 @@ const Calls = {
 const Services = [{ Service: "redis", Connections: { Open: 8, SentBytes: 60000, ReceivedBytes: 9000000 } }];
 const report = () => api("PUT", "/v1/traffic", { Caller: "search", Process: "p", PeriodMs: 5000, Services, Served: [{ Calls }] });
 await report();
-setInterval(report, 4000);
+setInterval(report, 5000);
 
 await drive(async (page) => {
   const row = (name) => page.getByRole("row", { name }).first();

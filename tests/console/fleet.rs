@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::harness::{command, converse};
 
-/// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar
-/// FLAGS`, and gets a line of JSON for each.
+/// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE`, `sidecar FLAGS`
+/// and `stop` for the last sidecar, and gets a line of JSON for each.
 fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     run_at(["n1", "n2", "n3", "agent"], script, acl, variables);
 }
@@ -56,6 +56,11 @@ fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables
                         .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
                 ));
                 Some(sidecars.last()?.line(LONG))
+            }
+            ["stop"] => {
+                let mut sidecar = sidecars.pop()?;
+                sidecar.terminate();
+                Some(json!(sidecar.wait(LONG).success()).to_string())
             }
             [order @ ("address" | "kill" | "start"), name] => {
                 let member = members
@@ -98,6 +103,18 @@ fn a_first_canary_is_started_found_failing_and_rolled_back() {
 #[ignore = "needs Chromium: cargo verify"]
 fn a_release_is_started_shown_and_ended() {
     run_at(["n1", "agent"], "release.mjs", &json!({}), &[]);
+}
+
+#[test]
+#[ignore = "needs Chromium: cargo verify"]
+fn figures_are_those_of_the_callers_and_all_pages_agree() {
+    run_at(["n1", "agent"], "agreement.mjs", &json!({}), &[]);
+}
+
+#[test]
+#[ignore = "needs Chromium: cargo verify"]
+fn servers_are_shown_and_changed_also_without_a_majority() {
+    run("servers.mjs", &json!({}), &[]);
 }
 
 #[test]

@@ -48,9 +48,15 @@ await drive(async (page, { expect }) => {
   await accessible(page);
   await fits(page, "release-running");
 
+  await page.getByRole("tab", { name: "Routing" }).click();
+  await page.getByRole("listitem").filter({ hasText: /^20 %.*release-new.*1 of 1/ }).waitFor();
+  await fits(page, "release-routing");
+  await page.getByRole("tab", { name: /^Instances/ }).click();
+
   await act("Pause", "is paused at 20 %");
   canary.failing = 1;
-  await card.getByText("is aborted").waitFor();
+  // If callers eject the instance at once, its few failures take more than 30 s to decide.
+  await card.getByText("is aborted").waitFor({ timeout: 120_000 });
   await card.getByText("Decisions, and what it cannot see").click();
   await card.getByText(/aborted: at 20 %, the new version fails more often/).waitFor();
   await page.getByRole("region", { name: "Last hour" }).getByText("Release of version <b>2 aborted").waitFor();

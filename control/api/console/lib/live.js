@@ -192,9 +192,10 @@ export function onChange(listener) {
  * Reads a path, and reads it again when one of the topics changes, as long as the component is on screen.
  * @param {string | null} path `null` reads nothing
  * @param {Topic[]} topics
+ * @param {number} [every] for data that also changes without a hint: the milliseconds after which it is read again
  * @returns {Data}
  */
-export function useData(path, topics) {
+export function useData(path, topics, every) {
   const resource = useMemo(() => {
     if (path === null) return null;
     // Components that appear together share it, too.
@@ -209,7 +210,9 @@ export function useData(path, topics) {
       recent.delete(resource.path);
       resource.fetch();
     }
+    const timer = every && setInterval(() => document.hidden || schedule(resource), every);
     return () => {
+      clearInterval(timer);
       if (--resource.users > 0) return;
       if (onScreen.get(resource.path) === resource) onScreen.delete(resource.path);
       resource.stop();

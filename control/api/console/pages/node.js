@@ -9,7 +9,8 @@ import { html, useState } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
 import { Checks } from "../parts/checks.js";
 import { Empty, Heading, IfReadable, Properties, Show, Tabs } from "../parts/page.js";
-import { isMaintenance, rank, StatusBadge, worst } from "../parts/status.js";
+import { StateBadge, urgency, useStates } from "../parts/states.js";
+import { isMaintenance, StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 import { endMaintenance, startMaintenance } from "./instance/decisions.js";
 import { nodeStatus } from "./nodes.js";
@@ -17,7 +18,7 @@ import { nodeStatus } from "./nodes.js";
 /** @typedef {import("../parts/status.js").Check} Check */
 /** @typedef {{ ID: string, Service: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null, Meta?: Record<string, string> | null }} Instance */
 /** @typedef {import("./nodes.js").NodeRow & { ID: string, TaggedAddresses: Record<string, string> | null, Services: Instance[] }} Node */
-/** @typedef {Instance & { status: string, at: string, node: string }} Row */
+/** @typedef {Instance & { state: import("../parts/states.js").State, at: string, node: string }} Row */
 
 /** @type {import("../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
@@ -26,8 +27,8 @@ const COLUMNS = [
     key: "status",
     label: "Status",
     width: "9rem",
-    cell: ({ status }) => html`<${StatusBadge} status=${status} />`,
-    order: (a, b) => rank(b.status) - rank(a.status) || byName(a.ID, b.ID),
+    cell: ({ state }) => html`<${StateBadge} of=${state} />`,
+    order: (a, b) => urgency(a.state) - urgency(b.state) || byName(a.ID, b.ID),
   },
   {
     key: "service",
@@ -65,12 +66,12 @@ export default function NodePage({ params: { name, tab } }) {
 
 /** @param {{ node: Node, tab: string }} props */
 function Details({ node, tab }) {
-  const own = node.Checks.filter(({ ServiceID }) => !ServiceID);
+  const states = useStates();
   const rows = node.Services.map((instance) => ({
     ...instance,
     node: node.Node,
     at: instance.SocketPath || address(instance.Address || node.Address, instance.Port),
-    status: worst([...own, ...node.Checks.filter(({ ServiceID }) => ServiceID === instance.ID)]),
+    state: states.instance(node.Node, instance.ID),
   }));
   const of = (/** @type {Check} */ { ServiceID, ServiceName }) =>
     ServiceID ? html`<a href=${link`services/${ServiceName}/instances/${node.Node}/${ServiceID}`}>${ServiceID}</a>` : "the node";

@@ -8,8 +8,8 @@ import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html } from "../lib/ui.js";
 import { isEdge } from "../parts/edges.js";
-import { useExcused } from "../parts/excused.js";
 import { Heading, Show } from "../parts/page.js";
+import { countsOf, useStates } from "../parts/states.js";
 import { StatusBadge, StatusCounts } from "../parts/status.js";
 import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic, YoungHistory } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
@@ -55,33 +55,36 @@ function sum(rows) {
 function SuccessFigure({ traffic }) {
   const all = total(traffic?.Services ?? []);
   const problems = traffic?.Problems ?? [];
-  const below = problems.length
-    ? html`<${StatusBadge} status=${statusOf(problems[0])}>${count(problems.length, "service")} affected<//>`
-    : html`<span class="soft">${!traffic ? "Unknown" : all.Rate ? `of ${figure(all.Rate)} calls/s` : "No calls reported"}</span>`;
+  const volume = html`<span class="soft">${!traffic ? "Unknown" : all.Rate ? `of ${figure(all.Rate)} calls/s` : "No calls reported"}</span>`;
+  const affected =
+    problems.length > 0 && html`<${StatusBadge} status=${statusOf(problems[0])}>${count(problems.length, "service")} affected<//>`;
   const unreported =
     all.Rate > 0 && traffic?.Unreported && html`<span class="soft">${count(traffic.Unreported.length, "service")} not reported</span>`;
-  return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${below}${unreported}</a></li>`;
+  return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${volume}${affected}${unreported}</a></li>`;
 }
 
 /** @param {{ all: Totals, traffic?: Traffic }} props */
 function Figures({ all: { Services, Nodes, Checks }, traffic }) {
-  const excused = useExcused();
-  const byInstance = Services.map((row) => ({ ...row, Critical: Math.max(0, row.Critical - excused.of(row.Name)) }));
-  const byService = byInstance.map((row) => {
-    const isDown = row.Critical > 0 && row.Passing + row.Warning === 0;
-    const isDegraded = !isDown && row.Critical + row.Warning > 0;
-    return { ...row, Critical: Number(isDown), Warning: Number(isDegraded), Passing: Number(!isDown && !isDegraded && row.Passing > 0) };
-  });
+  const states = useStates().data.value;
+  const { Passing: passing = 0, Warning: warning = 0, Critical: critical = 0, Maintenance: maintenance = 0 } = states ?? {};
+  const instances = Services.reduce((total, { Total }) => total + Total, 0);
+  const unhealthy = states?.UnhealthyInstances ?? [];
   const checks = sum(Checks);
-  checks.critical = Math.max(0, checks.critical - excused.checks.length);
+  checks.critical = Math.max(0, checks.critical - (states?.ExcusedChecks ?? 0));
   const figures = [
-    { label: "Services", of: "service", href: link`services`, total: Services.length, counts: sum(byService) },
+    {
+      label: "Services",
+      of: "service",
+      href: link`services`,
+      total: passing + warning + critical + maintenance || Services.length,
+      counts: { passing, warning, critical, maintenance },
+    },
     {
       label: "Instances",
       of: "instance",
       href: link`services`,
-      total: Services.reduce((total, { Total }) => total + Total, 0),
-      counts: sum(byInstance),
+      total: instances,
+      counts: { ...countsOf(unhealthy), passing: states && Math.max(0, instances - unhealthy.length) },
     },
     { label: "Nodes", of: "node", href: link`nodes`, total: Nodes[0]?.Total ?? 0, counts: sum(Nodes) },
     { label: "Checks", of: "check", href: link`nodes`, total: Checks.reduce((total, { Total }) => total + Total, 0), counts: checks },

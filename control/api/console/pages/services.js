@@ -7,10 +7,9 @@ import { byName, count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
-import { edgeNames, edgeOf, isSameName, Unjudged, useProblems } from "../parts/edges.js";
-import { useExcused } from "../parts/excused.js";
+import { edgeNames, edgeOf, isSameName } from "../parts/edges.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
-import { isHold, isMaintenance, StatusBadge } from "../parts/status.js";
+import { StateBadge, Unjudged, urgency, useStates, wordsOf } from "../parts/states.js";
 import { Table } from "../parts/table.js";
 import { figure, successColumn, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
@@ -18,49 +17,18 @@ import { ReleaseBadge, useReleases } from "./releases.js";
 
 /** @typedef {{ Name: string, Tags: string[], Nodes: string[], Kind?: string, InstanceCount: number }} Summary */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Health instances by status */
-/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Rates, release?: import("./releases.js").Report }} Service */
-
-const STATUS = [
-  { status: "critical", word: "Down" },
-  { status: "critical", word: "Failing" },
-  { status: "warning", word: "Degraded" },
-  { status: "warning", word: "Warning" },
-  { status: "maintenance", word: "Maintenance" },
-  { status: "passing", word: "Passing" },
-];
-
-/**
- * The place in `STATUS`. Callers use instances that pass or warn; a service without any is down.
- * @param {Health} service
- * @param {number} excused how many of the critical instances get no calls on purpose
- * @param {boolean} isMaintained whether one of them is in maintenance
- * @param {{ Critical: boolean }} [problem] of its calls
- */
-function urgency({ Total, Warning, Critical }, excused, isMaintained, problem) {
-  return [Critical === Total, problem?.Critical, Critical > excused || problem, Warning, isMaintained, true].findIndex(Boolean);
-}
+/** @typedef {Summary & Health & { state: import("../parts/states.js").State, calls?: import("../parts/traffic.js").Rates, release?: import("./releases.js").Report }} Service */
 
 /**
  * The row of an edge. Its processes stand for instances, and their hosts for nodes.
  * @param {string} Name
  * @param {import("../parts/traffic.js").Traffic} traffic
- * @param {import("./overview.js").Urgent[]} problems of the whole cluster
- * @returns {Service}
  */
-function edgeRow(Name, traffic, problems) {
+function edgeRow(Name, traffic) {
   const { processes, missing, calls } = edgeOf(traffic, Name);
-  const severities = problems.filter(({ Service }) => isSameName(Service, Name)).map(({ Severity }) => Severity);
-  const running = processes.length - missing;
-  const Warning = severities.length ? running : 0;
-  const health = { Name, Total: processes.length, Passing: running - Warning, Warning, Critical: missing };
-
-  // The problem of a service is that of the service, but the visitors of the edge suffer from it.
-  const suffers = calls.some((pair) => pair.ErrorShare > 0 && traffic.Problems?.some(({ Service }) => isSameName(Service, pair.Service)));
-  const Critical = severities.includes("critical");
-  const place = urgency(health, 0, false, Critical || suffers ? { Critical } : undefined);
-
+  const health = { Name, Total: processes.length, Passing: processes.length - missing, Warning: 0, Critical: missing };
   const Nodes = [...new Set(processes.map(({ Host }) => Host))];
-  return { ...health, Kind: "edge", Tags: [], Nodes, InstanceCount: processes.length, calls: total(calls), urgency: place };
+  return { ...health, Kind: "edge", Tags: [], Nodes, InstanceCount: processes.length, calls: total(calls) };
 }
 
 /** @type {import("../parts/table.js").Column<Service>[]} */
@@ -71,8 +39,8 @@ const COLUMNS = [
     key: "status",
     label: "Status",
     width: "8.5rem",
-    cell: (row) => html`<${StatusBadge} status=${STATUS[row.urgency].status}>${STATUS[row.urgency].word}<//>`,
-    order: (a, b) => a.urgency - b.urgency || byName(a.Name, b.Name),
+    cell: ({ state }) => html`<${StateBadge} of=${state} />`,
+    order: (a, b) => urgency(a.state) - urgency(b.state) || byName(a.Name, b.Name),
   },
   {
     key: "usable",
@@ -118,11 +86,10 @@ const RELEASE = {
 
 export default function Services() {
   // They are read again in this order, and health changes most often.
+  const states = useStates();
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
-  const excused = useExcused();
   const { traffic, last, error } = useTraffic();
-  const { problems: edgeProblems, error: edgeError } = useProblems(edgeNames(last).length > 0);
   const { releases } = useReleases();
   const columns = useMemo(() => (releases?.length ? COLUMNS.toSpliced(3, 0, RELEASE) : COLUMNS), [releases?.length]);
   const [text, setText] = useQuery("filter");
@@ -134,32 +101,27 @@ export default function Services() {
     if (!summaries.value || !health.value) return undefined;
     /** @type {Map<string, Health>} */
     const byService = new Map(health.value.Services.map((/** @type {Health} */ row) => [row.Name, row]));
-    const inMaintenance = new Set(
-      excused.checks.filter((check) => isMaintenance(check) && !isHold(check)).map((check) => check.ServiceName),
-    );
     const released = new Map(releases?.map((row) => [row.Service.toLowerCase(), row]));
     // Callers may spell a name in another case.
     const calls = new Map(traffic?.Services.map((row) => [row.Service.toLowerCase(), row]));
-    const problems = new Map(traffic?.Problems?.map((row) => [row.Service.toLowerCase(), row]));
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
       const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
       if (!counts) return [];
-      const place = urgency(counts, excused.of(row.Name), inMaintenance.has(row.Name), problems.get(folded));
-      return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), urgency: place }];
+      return [{ ...row, ...counts, calls: calls.get(folded), release: released.get(folded), state: states.service(row.Name) }];
     });
-  }, [summaries.value, health.value, excused, traffic, releases]);
+  }, [summaries.value, health.value, states, traffic, releases]);
   const all = useMemo(() => {
     if (!registered || !last) return registered;
     const names = edgeNames(last).filter((name) => !registered.some((/** @type {Service} */ { Name }) => isSameName(Name, name)));
-    const edges = names.map((name) => edgeRow(name, last, edgeProblems ?? []));
+    const edges = names.map((name) => ({ ...edgeRow(name, last), state: states.service(name) }));
     // Old figures would look current.
     return [...registered, ...edges.map((row) => (traffic ? row : { ...row, calls: undefined }))];
-  }, [registered, traffic, last, edgeProblems]);
+  }, [registered, traffic, last]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
         const status = [
-          ...Object.values(STATUS[row.urgency]),
+          ...wordsOf(row.state),
           ...(row.Critical ? ["critical"] : []),
           ...(row.Warning ? ["warning"] : []),
           ...(row.Passing ? ["passing"] : []),
@@ -192,7 +154,7 @@ export default function Services() {
         }
         ${registered.length === 1 && registered[0].Name === "consul" && !text && html`<${FirstService} />`}
         <${Unmeasured} error=${error} />
-        <${Unjudged} error=${edgeError} />
+        <${Unjudged} states=${states} />
       `}
     <//>`;
 }

@@ -1,12 +1,8 @@
 // @ts-check
 // The edges: sidecars that accept requests from outside. They do not register, so only the traffic report has them.
 
-import { usePolled } from "../lib/poll.js";
-import { html } from "../lib/ui.js";
-import { Icon } from "./icon.js";
-
 /** @typedef {import("./traffic.js").Traffic} Traffic */
-/** @typedef {{ Service: string, Host: string, Edge: boolean, MissingSeconds: number | null }} Process */
+/** @typedef {{ Service: string, Host: string, Edge: boolean, MissingSeconds: number | null, LastState?: State }} Process */
 /** @typedef {{ From: string, To: string, IsRedirect?: boolean }} Route */
 /** @typedef {{ Name: string, NotBefore: number, NotAfter: number }} Certificate */
 /**
@@ -15,7 +11,6 @@ import { Icon } from "./icon.js";
  *   Refused?: { NoRoute: number, OverLimit: number, Malformed: number }
  * }} State
  */
-/** @typedef {import("../pages/overview.js").Urgent} Urgent */
 
 /** Names of services ignore case. @param {string} a @param {string} b */
 export const isSameName = (a, b) => a.toLowerCase() === b.toLowerCase();
@@ -32,25 +27,11 @@ export const isEdge = (traffic, name) => edgeNames(traffic).some((edge) => isSam
 /** What a report says about the edge of a name. @param {Traffic} traffic @param {string} name */
 export function edgeOf({ Processes = [], EdgeProxies = [], Edges }, name) {
   const processes = Processes.filter(({ Edge, Service }) => Edge && isSameName(Service, name));
+  const running = EdgeProxies.filter(({ Caller }) => isSameName(Caller, name)).map(({ State }) => State);
   return {
     processes,
     missing: processes.filter(({ MissingSeconds }) => MissingSeconds !== null).length,
-    states: EdgeProxies.filter(({ Caller }) => isSameName(Caller, name)).map(({ State }) => State),
+    states: running.length ? running : processes.flatMap(({ LastState }) => LastState ?? []),
     calls: Edges.filter(({ Caller }) => isSameName(Caller, name)),
   };
-}
-
-/**
- * The problems that the server finds for the overview. It judges the certificates and the settings of edges, too.
- * @param {boolean} hasEdges nothing is read without any
- * @returns {{ problems?: Urgent[], error: Error | null }}
- */
-export function useProblems(hasEdges) {
-  const { value, error } = usePolled(hasEdges ? "/v1/status/problems" : null);
-  return { problems: value?.Problems, error };
-}
-
-/** Says why the problems of edges are missing or old. @param {{ error: Error | null }} props */
-export function Unjudged({ error }) {
-  return error && html`<p class="note"><${Icon} name="warning" /> The problems of edges cannot be read: ${error.message}</p>`;
 }

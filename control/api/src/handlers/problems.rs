@@ -1,5 +1,5 @@
-//! `/v1/status/problems`, and the problems for the metrics: this node judges its registry and
-//! what its own API shows.
+//! `/v1/status/problems`, `/v1/status/services` and the problems for the metrics: this node judges
+//! its registry and what its own API shows.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use callboard_cluster::acl::Secret;
 use callboard_common::target::Target;
 use callboard_diagnosis::problems::{
-    CatalogHealth, Hidden, Problem, Report, Source, gather, judge,
+    CatalogHealth, Hidden, Problem, Report, Services, Source, gather, judge, read_states,
 };
 use callboard_registry::Topic;
 use futures_util::future::BoxFuture;
@@ -19,14 +19,24 @@ use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::schema_of;
 use crate::route::{Mark, Route, get};
 
-pub(crate) const ROUTES: &[Route] = &[get(
-    "/v1/status/problems",
-    "List what needs attention, with causes and remedies",
-    |call| Box::pin(list(call)),
-)
-.returns(schema_of::<Problems>())
-.marked(Mark::Extension)
-.of_status()];
+pub(crate) const ROUTES: &[Route] = &[
+    get(
+        "/v1/status/problems",
+        "List what needs attention, with causes and remedies",
+        |call| Box::pin(list(call)),
+    )
+    .returns(schema_of::<Problems>())
+    .marked(Mark::Extension)
+    .of_status(),
+    get(
+        "/v1/status/services",
+        "Show the states of the services, edges and instances that do not pass",
+        |call| Box::pin(states(call)),
+    )
+    .returns(schema_of::<Services>())
+    .marked(Mark::Extension)
+    .of_status(),
+];
 
 /// What needs attention.
 #[derive(serde::Serialize, schemars::JsonSchema)]
@@ -95,6 +105,14 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         problems, hidden, ..
     } = examine(call.api, call.token.as_ref()).await;
     Ok(json(&Problems { problems, hidden }, call.pretty()))
+}
+
+async fn states(call: &Call<'_>) -> Result<Response, Failure> {
+    call.access()?;
+    let api = call.api;
+    let token = call.token.as_ref();
+    let Ok(states) = read_states(&OwnApi { api, token }, read_catalog(api, token).await).await;
+    Ok(json(&states, call.pretty()))
 }
 
 /// All problems, if this node reports them: as the leader, or as a server without one.

@@ -7,6 +7,7 @@ use super::history::{History, changes};
 use super::listing::Listing;
 use super::model::unknown;
 use super::rows::{self, CHECKS, CheckRow};
+use super::states::States;
 use super::view::cell;
 use crate::check_output::fill_outputs;
 use crate::client::{ClientFlags, Target};
@@ -80,7 +81,7 @@ pub(crate) async fn run(checks: Checks) -> CommandResult {
         Checks::Get { check, selection } => get(&check, &selection).await,
         Checks::Watch(selection) => {
             let Listing { shape, client, .. } = &selection.listing;
-            let rows = |checks: Vec<HealthCheck>| selection.rows(&checks);
+            let rows = |checks: &Vec<HealthCheck>, _: &States| selection.rows(checks);
             CHECKS
                 .watch(&client.api()?, selection.target(), shape, rows)
                 .await

@@ -1,7 +1,7 @@
 //! `nodes`, `checks`, `events`, and the commands of `services` that Consul does not have: what is
 //! registered, how healthy it is, and what changed.
 //!
-//! `model` reads the catalog, `rows` makes rows of it, `view` prints them once or after each
+//! `model` reads the catalog, `states` what servers make of it, `rows` makes rows of both, `view` prints them once or after each
 //! change, and `history` prints the change log. `instance` and `maintenance` change instances and
 //! nodes, by `decisions`.
 
@@ -17,5 +17,6 @@ mod model;
 pub(crate) mod nodes;
 mod rows;
 pub(crate) mod services;
+mod states;
 mod status;
 mod view;

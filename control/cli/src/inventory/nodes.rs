@@ -10,6 +10,7 @@ use super::listing::Listing;
 use super::maintenance::{Maintenance, Subject, end_for_deregistered};
 use super::model::{self, Node};
 use super::rows::{self, CHECKS, INSTANCES, NODES};
+use super::states::States;
 use crate::check_output::fill_outputs;
 use crate::client::{Api, ClientFlags, Target};
 use crate::confirm::Consent;
@@ -69,7 +70,7 @@ pub(crate) async fn run(nodes: Nodes) -> CommandResult {
         }
         Nodes::Get { node, listing } => get(&node, &listing).await,
         Nodes::Watch(listing) => {
-            let rows = |nodes: Vec<Node>| listing.select(nodes.iter().map(rows::node));
+            let rows = |nodes: &Vec<Node>, _: &States| listing.select(nodes.iter().map(rows::node));
             NODES
                 .watch(
                     &listing.client.api()?,
@@ -99,9 +100,10 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
     let mut node = Node::named(&api, name).await?;
     fill_outputs(&api, node.checks.iter_mut()).await?;
 
+    let states = States::read(&api).await?;
     let rows = node.services.iter().map(|instance| {
         let checks = node.checks_of(&instance.id);
-        rows::instance(&node.name, &node.address, instance, &checks)
+        rows::instance(&node.name, &node.address, instance, &checks, &states)
     });
     let instances = listing.select(rows);
     let checks = listing.select(node.checks.iter().map(rows::check));

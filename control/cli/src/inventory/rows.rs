@@ -6,6 +6,7 @@ use callboard_proto::api::health::HealthCheck;
 use serde::Serialize;
 
 use super::model::{Definition, Node};
+use super::states::States;
 use super::status::{Status, WithStatus};
 use super::view::{Layout, cell, list_cell, map_cell, optional_cell};
 use crate::check_output::first_line;
@@ -43,6 +44,8 @@ pub(super) const SERVICES: Layout<ServiceRow> = Layout {
 };
 
 impl WithStatus for ServiceRow {
+    const FOLLOWS_CALLS: bool = true;
+
     fn status(&self) -> Status {
         self.status
     }
@@ -88,6 +91,8 @@ pub(super) const INSTANCES: Layout<InstanceRow> = Layout {
 };
 
 impl WithStatus for InstanceRow {
+    const FOLLOWS_CALLS: bool = true;
+
     fn status(&self) -> Status {
         self.status
     }
@@ -193,33 +198,34 @@ struct ServiceSummary {
 }
 
 /// One row for each service.
-pub(super) fn services(nodes: &[Node]) -> Vec<ServiceRow> {
+pub(super) fn services(nodes: &[Node], states: &States) -> Vec<ServiceRow> {
     let mut all: BTreeMap<&str, ServiceSummary> = BTreeMap::new();
     for node in nodes {
         for instance in &node.services {
             let service = all.entry(&instance.service).or_default();
+            let state = states.instance(&node.name, &instance.id);
+            let of_checks = || Status::of(&node.checks_of(&instance.id));
             service
                 .statuses
-                .push(Status::of(&node.checks_of(&instance.id)));
+                .push(state.map_or_else(of_checks, |it| it.status));
             service.tags.extend(instance.tags.iter().flatten().cloned());
             service.nodes.insert(node.name.clone());
         }
     }
     all.into_iter()
-        .map(|(name, summary)| service(name, summary))
+        .map(|(name, summary)| service(name, summary, states))
         .collect()
 }
 
-fn service(name: &str, summary: ServiceSummary) -> ServiceRow {
+fn service(name: &str, summary: ServiceSummary, states: &States) -> ServiceRow {
     let count = |wanted| summary.statuses.iter().filter(|it| **it == wanted).count();
     let passing = count(Status::Passing);
     let warning = count(Status::Warning);
     let critical = count(Status::Critical);
     let maintenance = count(Status::Maintenance);
 
-    // As in `status`: maintenance is deliberate, so it does not hide the status of the other
-    // instances.
-    let status = match (critical, warning, maintenance) {
+    // Maintenance is deliberate, so it does not hide the status of the other instances.
+    let of_instances = match (critical, warning, maintenance) {
         (1.., _, _) => Status::Critical,
         (0, 1.., _) => Status::Warning,
         (0, 0, 1..) => Status::Maintenance,
@@ -227,7 +233,7 @@ fn service(name: &str, summary: ServiceSummary) -> ServiceRow {
     };
     ServiceRow {
         service: name.to_owned(),
-        status,
+        status: states.service(name).unwrap_or(of_instances),
         passing,
         warning,
         critical,
@@ -243,6 +249,7 @@ pub(super) fn instance(
     node_address: &str,
     instance: &Definition,
     checks: &[&HealthCheck],
+    states: &States,
 ) -> InstanceRow {
     let host = if instance.address.is_empty() {
         node_address
@@ -262,14 +269,19 @@ pub(super) fn instance(
     } else {
         instance.weights.passing
     };
+    let state = states.instance(node, &instance.id);
+    let reason = match state.filter(|_| status == Status::Passing) {
+        Some(state) => format!("{}; see callboard top {}", state.state, instance.service),
+        None => reason(checks),
+    };
     InstanceRow {
         id: instance.id.clone(),
         service: instance.service.clone(),
         node: node.to_owned(),
         address,
-        status,
+        status: state.map_or(status, |it| it.status),
         weight,
-        reason: reason(checks),
+        reason,
         tags: instance.tags.clone(),
         meta: instance.meta.clone(),
     }

@@ -15,6 +15,7 @@ use super::listing::Listing;
 use super::maintenance::Maintenance;
 use super::model::{self, Definition, Node, unknown};
 use super::rows::{self, INSTANCES, InstanceRow, SERVICES};
+use super::states::States;
 use crate::check_output::fill_outputs;
 use crate::client::{ClientFlags, Target, decode};
 use crate::confirm::Consent;
@@ -122,9 +123,15 @@ struct EntryNode {
 }
 
 impl Entry {
-    fn row(&self) -> InstanceRow {
+    fn row(&self, states: &States) -> InstanceRow {
         let checks: Vec<&HealthCheck> = self.checks.iter().collect();
-        rows::instance(&self.node.node, &self.node.address, &self.service, &checks)
+        rows::instance(
+            &self.node.node,
+            &self.node.address,
+            &self.service,
+            &checks,
+            states,
+        )
     }
 }
 
@@ -133,8 +140,10 @@ impl Entry {
 pub(crate) async fn run(operation: Operation) -> CommandResult {
     match operation {
         Operation::List(listing) => {
-            let nodes = Node::all(&listing.client.api()?).await?;
-            SERVICES.print(&listing.select(rows::services(&nodes)), &listing.shape)
+            let api = listing.client.api()?;
+            let nodes = Node::all(&api).await?;
+            let rows = rows::services(&nodes, &States::read(&api).await?);
+            SERVICES.print(&listing.select(rows), &listing.shape)
         }
         Operation::Get { service, listing } => get(&service, &listing).await,
 
@@ -142,7 +151,8 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
             service: None,
             listing,
         } => {
-            let rows = |nodes: Vec<Node>| listing.select(rows::services(&nodes));
+            let rows =
+                |nodes: &Vec<Node>, states: &States| listing.select(rows::services(nodes, states));
             SERVICES
                 .watch(
                     &listing.client.api()?,
@@ -156,7 +166,9 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
             service: Some(service),
             listing,
         } => {
-            let rows = |entries: Vec<Entry>| listing.select(entries.iter().map(Entry::row));
+            let rows = |entries: &Vec<Entry>, states: &States| {
+                listing.select(entries.iter().map(|it| it.row(states)))
+            };
             INSTANCES
                 .watch(
                     &listing.client.api()?,
@@ -225,8 +237,9 @@ async fn get(service: &str, listing: &Listing) -> CommandResult {
     }
 
     fill_outputs(&api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
+    let states = States::read(&api).await?;
     INSTANCES.print(
-        &listing.select(entries.iter().map(Entry::row)),
+        &listing.select(entries.iter().map(|it| it.row(&states))),
         &listing.shape,
     )
 }

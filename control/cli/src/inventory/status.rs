@@ -4,11 +4,11 @@ use callboard_proto::CheckStatus;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::AggregatedStatus;
 use clap::ValueEnum;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::terminal::{Cell, Tone};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Status {
     Passing,
@@ -22,6 +22,9 @@ pub(super) enum Status {
 
 /// A row that `-status` can select, and that a watch can show as removed.
 pub(super) trait WithStatus {
+    /// Whether calls have a say in it, which change without a change of the catalog.
+    const FOLLOWS_CALLS: bool = false;
+
     fn status(&self) -> Status;
     fn mark_removed(&mut self);
 }

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tokio::sync::mpsc;
 
 use super::follow::follow;
+use super::states::States;
 use super::status::WithStatus;
 use crate::client::{Api, Target};
 use crate::error::{CommandResult, Failure};
@@ -15,6 +18,9 @@ use crate::flags::{ListFlag, ListShape};
 use crate::output::{joined_pairs, print_line, print_note, printable_cell, write};
 use crate::terminal::{Cell, Terminal, Tone};
 use crate::yaml::yaml;
+
+/// After this time without a change of the catalog, a watch reads the states again.
+const STATES_PAUSE: Duration = Duration::from_secs(2);
 
 /// Moves the cursor to the top, and erases the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[J";
@@ -88,14 +94,14 @@ impl<R: Serialize + WithStatus + Clone + PartialEq> Layout<R> {
         api: &Api,
         target: Target,
         shape: &ListFlag,
-        rows_of: impl Fn(T) -> Vec<R>,
+        rows_of: impl Fn(&T, &States) -> Vec<R>,
     ) -> CommandResult {
         let redraws = !shape.is_data() && Terminal::can_redraw();
         let mut known: Option<Vec<R>> = None;
 
-        follow(api, target, |response| {
-            let rows = rows_of(response);
+        let mut show = |rows: Vec<R>| {
             match &known {
+                Some(known) if *known == rows => {}
                 _ if redraws => {
                     write(format!("{CLEAR}{}", self.table(&rows, shape, true)).as_bytes())?;
                 }
@@ -103,9 +109,32 @@ impl<R: Serialize + WithStatus + Clone + PartialEq> Layout<R> {
                 Some(known) => self.append(&self.changed(known, &rows), shape, false)?,
             }
             known = Some(rows);
-            Ok(())
-        })
-        .await
+            Ok::<_, Failure>(())
+        };
+
+        // The receiver lives as long as the sender.
+        let (sender, mut responses) = mpsc::unbounded_channel();
+        let followed = follow(api, target, |response| Ok(drop(sender.send(response))));
+        let shown = async {
+            let mut last = responses.recv().await;
+            while let Some(response) = &last {
+                let mut states = States::default();
+                if R::FOLLOWS_CALLS {
+                    // While the node is away, `follow` says so.
+                    states = States::read(api).await.unwrap_or_default();
+                }
+                show(rows_of(response, &states))?;
+
+                if let Ok(next) = tokio::time::timeout(STATES_PAUSE, responses.recv()).await {
+                    last = next;
+                }
+            }
+            Ok(0)
+        };
+        tokio::select! {
+            result = followed => result,
+            result = shown => result,
+        }
     }
 
     /// The rows that are new or different, followed by those that are gone.

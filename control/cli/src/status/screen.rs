@@ -2,7 +2,7 @@
 
 use callboard_proto::api::release::ReleaseState;
 
-use callboard_diagnosis::problems::{Report, Severity};
+use callboard_diagnosis::problems::{Report, Severity, Status};
 
 use crate::datacenter;
 use crate::terminal::{Cell, Terminal, Tone};
@@ -97,7 +97,7 @@ fn problem_rows(report: &Report) -> Vec<Vec<Cell>> {
 fn unhealthy_rows(report: &Report) -> Vec<Vec<Cell>> {
     let mut rows = Vec::new();
     for service in &report.services.unhealthy {
-        let tone = if service.status == "critical" {
+        let tone = if service.status == Status::Critical {
             Tone::Bad
         } else {
             Tone::Warning
@@ -105,7 +105,7 @@ fn unhealthy_rows(report: &Report) -> Vec<Vec<Cell>> {
         let usable = format!("{} of {}", service.usable, service.instances);
         rows.push(vec![
             service.name.clone().into(),
-            Cell::new(tone, service.status),
+            Cell::new(tone, service.state.word()),
             usable.into(),
         ]);
     }

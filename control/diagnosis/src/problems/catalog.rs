@@ -29,7 +29,7 @@ pub struct CatalogHealth {
     /// The number of services.
     pub services: ReadResult<usize>,
     /// The state of each instance, for at least every service that has, or runs on a node that
-    /// has, a check that does not pass.
+    /// has, a check that does not pass. Services with troubled calls are added.
     pub suspects: BTreeMap<String, ReadResult<Vec<InstanceHealth>>>,
 }
 
@@ -109,21 +109,41 @@ impl CatalogHealth {
         let checks = [critical, warning];
 
         let names = fetch_suspects(api, &checks, services.value()).await?;
-        let judge = |entry: &ServiceEntry| InstanceHealth::of(entry, &conditions);
-        let suspects = stream::iter(names).map(|name| async move {
-            let target = Target::of("/v1/health/service/", &name);
-            let entries = api.look::<Vec<ServiceEntry>>(target).await?;
-            let instances = entries.map(|all| all.iter().map(judge).collect());
-            Ok((name, instances))
-        });
-        let suspects = suspects.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-
-        Ok(CatalogHealth {
+        let mut catalog = CatalogHealth {
             checks,
             conditions,
             services: services.map(|names| names.len()),
-            suspects,
-        })
+            suspects: BTreeMap::new(),
+        };
+        catalog
+            .add_suspects(api, names.iter().map(String::as_str))
+            .await?;
+        Ok(catalog)
+    }
+
+    /// Reads the instances of those services that it does not have yet.
+    pub(super) async fn add_suspects<'a, S: Source>(
+        &mut self,
+        api: &S,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Result<(), S::Error> {
+        let mut known: BTreeSet<_> = self
+            .suspects
+            .keys()
+            .map(|it| it.to_ascii_lowercase())
+            .collect();
+        let new = names.filter(|name| known.insert(name.to_ascii_lowercase()));
+        let new: Vec<String> = new.map(str::to_owned).collect();
+
+        let judge = |entry: &ServiceEntry| InstanceHealth::of(entry, &self.conditions);
+        let suspects = stream::iter(new).map(|name| async move {
+            let target = Target::of("/v1/health/service/", &name);
+            let entries = api.look::<Vec<ServiceEntry>>(target).await?;
+            Ok((name, entries.map(|all| all.iter().map(judge).collect())))
+        });
+        let read: Vec<_> = suspects.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        self.suspects.extend(read);
+        Ok(())
     }
 
     /// Finds the services without a usable instance whose calls a redirect or a failover leads to

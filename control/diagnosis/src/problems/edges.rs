@@ -7,11 +7,10 @@ use callboard_proto::api::traffic::{EdgeCertificate, FailedOrder, OrderFailure};
 
 use callboard_common::tls::Certificate;
 
-use super::facts::Facts;
 use super::problem::{Kind, Severity};
-use super::read_result::ReadResult;
 use super::report::Report;
 use super::upkeep;
+use crate::traffic::TrafficReport;
 
 const RENEW: &str = "renew it in the edge's --cert-dir, or remove it there; the edge needs no \
                      restart. With --acme, mend the cause of its failed order";
@@ -20,17 +19,16 @@ const CORRECT: &str =
 
 /// Adds a problem for each fault that an edge proxy reports, and for each of its certificates that
 /// expires soon or is not valid.
-pub(super) fn judge(report: &mut Report, facts: &Facts) {
-    let traffic = facts.traffic.as_ref().and_then(ReadResult::value);
+pub(super) fn judge(report: &mut Report, traffic: &TrafficReport, now: i64) {
     let mut judged_orders = BTreeSet::new();
-    for edge in traffic.iter().flat_map(|traffic| &traffic.edge_proxies) {
+    for edge in &traffic.edge_proxies {
         let name = match edge.state.host.as_str() {
             "" => edge.caller.clone(),
             host => format!("{} on {host}", edge.caller),
         };
 
         for presented in &edge.state.certificates {
-            if !needs_attention(presented, facts.now) {
+            if !needs_attention(presented, now) {
                 continue;
             }
             let subject = format!("certificate for {} of {name}", presented.name);
@@ -39,9 +37,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
                 not_after: presented.not_after,
                 ..Certificate::default()
             };
-            if let Some(problem) =
-                upkeep::certificate(report, &subject, &certificate, facts.now, RENEW)
-            {
+            if let Some(problem) = upkeep::certificate(report, &subject, &certificate, now, RENEW) {
                 problem.of_service(&edge.caller);
             }
         }
@@ -75,7 +71,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
         // Edges of one name share their orders, so only the first of them counts.
         for order in &edge.state.failed_orders {
             if judged_orders.insert((&edge.caller, &order.name)) {
-                let (text, remedy) = describe_order(order, facts.now);
+                let (text, remedy) = describe_order(order, now);
                 let subject = format!("certificate for {} of {}", order.name, edge.caller);
                 report
                     .add(

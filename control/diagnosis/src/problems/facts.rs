@@ -1,7 +1,7 @@
 //! A node's view of its cluster. The public API shows all of it, so any node can be asked.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use callboard_common::responses::bridge::BridgeReport;
 use callboard_common::responses::datacenters::DatacenterReport;
@@ -16,11 +16,13 @@ use callboard_proto::api::operator::AutopilotHealth;
 use callboard_proto::config_entry::ConfigEntry;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use time::OffsetDateTime;
 
 use super::catalog::CatalogHealth;
 use super::member::Member;
 use super::read_quorum::read_quorum;
 use super::read_result::{ReadResult, Source};
+use super::states::{self, Services};
 use super::{datacenters, releases, settings};
 use crate::traffic::TrafficReport;
 
@@ -118,12 +120,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             datacenters::read(api),
         )
     };
-    let catalog = async {
-        match catalog {
-            Some(catalog) => Ok(catalog),
-            None => CatalogHealth::fetch(api).await,
-        }
-    };
+    let catalog = given_or_fetched(api, catalog);
     // These are skipped without a leader, because a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
@@ -139,7 +136,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             api.look_if_known(Target::new("/v1/enforcement")),
         )
     };
-    let (of_node, catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
+    let (of_node, mut catalog, of_leader) = tokio::try_join!(of_node, catalog, of_leader)?;
     let (node, quorum, members, rejections, datacenters) = of_node;
     let (servers, roots, traffic, snapshots, bridge, entries, enforcement) = of_leader;
 
@@ -150,14 +147,15 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         None
     };
     let served_elsewhere = catalog.served_elsewhere(api).await?;
+    let reported = traffic.as_ref().and_then(ReadResult::value);
+    if let Some(reported) = reported {
+        catalog
+            .add_suspects(api, states::concerned(reported))
+            .await?;
+    }
 
-    let now = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
-    let now = i64::try_from(now).unwrap_or(i64::MAX);
     Ok(Facts {
-        now,
+        now: OffsetDateTime::now_utc().unix_timestamp(),
         node,
         leader,
         quorum,
@@ -176,6 +174,42 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         enforcement,
         certificates: Vec::new(),
     })
+}
+
+/// Reads only what the states of services need, and decides them. It waits for no election: without
+/// a leader, they follow from the checks alone.
+///
+/// # Errors
+/// If the node cannot be reached.
+pub async fn read_states<S: Source>(
+    api: &S,
+    catalog: Option<CatalogHealth>,
+) -> Result<Services, S::Error> {
+    let mut catalog = given_or_fetched(api, catalog).await?;
+    let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
+    let mut traffic = None;
+    if leader.value().is_some_and(|leader| !leader.is_empty()) {
+        traffic = api.look_if_known(Target::new("/v1/traffic")).await?;
+    }
+
+    let reported = traffic.as_ref().and_then(ReadResult::value);
+    if let Some(reported) = reported {
+        catalog
+            .add_suspects(api, states::concerned(reported))
+            .await?;
+    }
+    let now = OffsetDateTime::now_utc().unix_timestamp();
+    Ok(states::decide(&catalog, reported, now))
+}
+
+async fn given_or_fetched<S: Source>(
+    api: &S,
+    given: Option<CatalogHealth>,
+) -> Result<CatalogHealth, S::Error> {
+    match given {
+        Some(catalog) => Ok(catalog),
+        None => CatalogHealth::fetch(api).await,
+    }
 }
 
 /// Reads the leader's address, after waiting for an election if there is none.

@@ -6,6 +6,8 @@ use callboard_proto::check_type::CheckType;
 use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::{Check, CheckStatus};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::conditions::Conditions;
 
@@ -13,13 +15,18 @@ use super::conditions::Conditions;
 const START_GRACE_S: u64 = 120;
 
 /// Whether an instance gets calls, or why not.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum InstanceState {
-    // Of the states of its checks, the later one in this list decides.
+    // Of the states that its checks and its calls give it, the later one in this list decides.
     /// Its checks pass.
     Passing,
     /// A check warns.
     Warning,
+    /// A problem of the calls to its service names it.
+    Failing,
+    /// A caller avoids it.
+    Ejected,
     /// It has not been usable yet, and still has time.
     Starting,
     /// A check is critical.
@@ -96,10 +103,10 @@ impl InstanceState {
         states.max().unwrap_or(Self::Passing)
     }
 
-    /// Whether callers use the instance.
+    /// Whether the registry lets callers use the instance.
     #[must_use]
     pub fn is_usable(self) -> bool {
-        matches!(self, Self::Passing | Self::Warning)
+        self <= Self::Ejected
     }
 
     /// Whether the instance comes, waits or goes, as in every deployment.

@@ -14,7 +14,7 @@ use super::read_result::ReadResult;
 use super::report::{Report, Server};
 use super::{
     bridge, calls, clocks, containers, datacenters, edges, enforcement, processes, quorum, refused,
-    releases, services, settings, story, upkeep,
+    releases, services, settings, states, story, upkeep,
 };
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
@@ -41,9 +41,13 @@ pub fn judge(facts: &Facts) -> Report {
     }
     upkeep::judge(&mut report, facts);
     clocks::judge(&mut report, facts);
-    edges::judge(&mut report, facts);
+    let traffic = facts.traffic.as_ref().and_then(ReadResult::value);
+    if let Some(traffic) = traffic {
+        edges::judge(&mut report, traffic, facts.now);
+    }
     settings::judge(&mut report, &facts.entries);
 
+    report.services = states::decide(&facts.catalog, traffic, facts.now);
     services::judge(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
@@ -54,7 +58,7 @@ pub fn judge(facts: &Facts) -> Report {
         releases::judge(&mut report, result);
     }
 
-    if let Some(traffic) = facts.traffic.as_ref().and_then(ReadResult::value) {
+    if let Some(traffic) = traffic {
         processes::judge(&mut report, traffic);
         containers::judge(&mut report, traffic);
         story::join(&mut report.problems, traffic);

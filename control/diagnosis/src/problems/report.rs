@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
+use super::states::Services;
 use crate::traffic::WatchedProcess;
 
 /// The health of the cluster.
@@ -77,28 +78,6 @@ pub struct Clients {
     pub failed: usize,
     /// Those that take part in gossip, but reach no server. They do not count as alive.
     pub cut_off: usize,
-}
-
-/// The services by their worst instance.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Services {
-    pub passing: usize,
-    pub warning: usize,
-    pub critical: usize,
-    pub maintenance: usize,
-    /// The services that are not passing.
-    pub unhealthy: Vec<Service>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Service {
-    pub name: String,
-    pub status: &'static str,
-    pub instances: usize,
-    /// How many instances callers use.
-    pub usable: usize,
 }
 
 /// A release that steers calls.

@@ -13,10 +13,10 @@ use super::instance_state::{InstanceState, is_maintenance};
 use super::member::FAILED;
 use super::problem::{Kind, Severity};
 use super::read_result::ReadResult;
-use super::report::{Report, Service, Services};
+use super::report::Report;
 use crate::explain::first_line;
 
-/// Counts the services by health, and adds a problem for each that has no usable instance.
+/// Adds a problem for each service that has no usable instance.
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     // The check of the bridge's watchdog is critical while all is well.
     let suspects = facts.catalog.suspects.iter();
@@ -25,7 +25,6 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
         let ReadResult::Seen { value, is_filtered } = result else {
             continue;
         };
-        count(&mut report.services, name, value);
 
         // The instances that the token may not see may be usable.
         if !is_filtered {
@@ -33,35 +32,7 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
         }
     }
 
-    let all = facts.catalog.services.value().copied().unwrap_or(0);
-    let services = &mut report.services;
-    services.passing =
-        all.saturating_sub(services.warning + services.critical + services.maintenance);
     report.note("services", &facts.catalog.services);
-}
-
-/// Counts a service by its instances. It is critical only if none is usable. Maintenance is
-/// deliberate, so it does not hide the state of the other instances.
-fn count(services: &mut Services, name: &str, instances: &[InstanceHealth]) {
-    let has = |state| instances.iter().any(|instance| instance.state == state);
-    let usable = instances.iter().filter(|it| it.state.is_usable()).count();
-    let (counter, status) = if has(InstanceState::Failed) && usable == 0 {
-        (&mut services.critical, "critical")
-    } else if has(InstanceState::Failed) || has(InstanceState::Warning) {
-        (&mut services.warning, "warning")
-    } else if has(InstanceState::Maintenance) {
-        (&mut services.maintenance, "maintenance")
-    } else {
-        return;
-    };
-    *counter += 1;
-
-    services.unhealthy.push(Service {
-        name: name.to_owned(),
-        status,
-        instances: instances.len(),
-        usable,
-    });
 }
 
 /// Adds a problem if no instance is usable, unless all only come or go. If calls fail meanwhile,

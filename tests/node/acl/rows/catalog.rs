@@ -202,6 +202,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET", "/v1/enforcement", "", KnownToken),
     ("GET", "/v1/xds/rejections", "", KnownToken),
     ("GET", "/v1/status/problems", "", KnownToken),
+    ("GET", "/v1/status/services", "", KnownToken),
     (
         "GET",
         "/v1/release/web",

@@ -233,6 +233,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/enforcement", "", Index),
     ("GET", "/v1/xds/rejections", "", Never),
     ("GET", "/v1/status/problems", "", Never),
+    ("GET", "/v1/status/services", "", Never),
     ("GET", "/v1/traffic?service=web", "", Never),
     ("GET", "/v1/traffic/timeline?service=web", "", Never),
     ("GET", "/v1/traffic/calls?service=web", "", Never),

@@ -23,6 +23,12 @@ const STATUS = [
 ];
 const FAILED = 4;
 
+/** @param {{ number: number }} props */
+export function MemberStatus({ number }) {
+  const [word, status] = STATUS[number] ?? STATUS[0];
+  return html`<${StatusBadge} status=${status}>${word}<//>`;
+}
+
 /** @param {Member} member */
 const role = ({ Tags }) => (Tags.role === "consul" ? "Server" : "Client agent");
 
@@ -39,7 +45,7 @@ export function Members() {
     {
       key: "status",
       label: "Status",
-      cell: (/** @type {Member} */ { Status }) => html`<${StatusBadge} status=${STATUS[Status]?.[1]}>${STATUS[Status]?.[0]}<//>`,
+      cell: (/** @type {Member} */ { Status }) => html`<${MemberStatus} number=${Status} />`,
       order: (/** @type {Member} */ a, /** @type {Member} */ b) => b.Status - a.Status,
     },
     { key: "role", label: "Role", cell: role, order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(role(b), role(a)) },

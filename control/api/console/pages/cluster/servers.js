@@ -3,13 +3,14 @@
 
 import { Refused, url, write } from "../../lib/api.js";
 import { byName, count, time } from "../../lib/format.js";
-import { useData } from "../../lib/live.js";
+import { connection, useData } from "../../lib/live.js";
 import { usePolled } from "../../lib/poll.js";
 import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Properties, Show } from "../../parts/page.js";
 import { StatusBadge } from "../../parts/status.js";
+import { MemberStatus } from "./members.js";
 
 /**
  * @typedef {{
@@ -20,6 +21,8 @@ import { StatusBadge } from "../../parts/status.js";
 
 /** @typedef {{ Healthy: boolean, FailureTolerance: number, Servers: Server[] }} Health */
 
+const NO_LEADER = html`<${StatusBadge} status="critical">None. Changes fail until one is elected.<//>`;
+
 /** The smallest majority. @param {number} voters */
 const majority = (voters) => Math.floor(voters / 2) + 1;
 
@@ -28,7 +31,31 @@ const isUp = ({ SerfStatus }) => SerfStatus === "alive" || SerfStatus === "leavi
 
 export function Servers() {
   const data = usePolled("/v1/operator/autopilot/state");
+  // Only a leader knows that state, so without one the last is outdated.
+  if (!connection.value.leader) return html`<${WithoutLeader} />`;
   return html`<${Show} data=${data} what="the servers">${(/** @type {any} */ state) => html`<${Overview} health=${fromState(state)} />`}<//>`;
+}
+
+/** What gossip knows of the servers. */
+function WithoutLeader() {
+  const data = useData("/v1/agent/members", [["members"]]);
+  return html`<div class="stack">
+    <section class="card"><${Properties} of=${{ Leader: NO_LEADER }} /></section>
+    <${Show} data=${data} what="the servers">
+      ${(/** @type {import("./members.js").Member[]} */ members) => html`<section class="card scroll"><table class="plain unbroken">
+        <thead><tr><th scope="col">Server</th><th scope="col">Status</th><th scope="col">Address</th></tr></thead>
+        <tbody>
+          ${members
+            .filter(({ Tags }) => Tags.role === "consul")
+            .sort((a, b) => byName(a.Name, b.Name))
+            .map(
+              ({ Name, Status, Addr }) =>
+                html`<tr key=${Name}><th scope="row">${Name}</th><td><${MemberStatus} number=${Status} /></td><td class="mono">${Addr}</td></tr>`,
+            )}
+        </tbody>
+      </table></section>`}
+    <//>
+  </div>`;
 }
 
 /**
@@ -55,9 +82,7 @@ function Overview({ health }) {
     <section class="card">
       <${Properties}
         of=${{
-          Leader: leader
-            ? html`<a href=${link`nodes/${leader.Name}`}>${leader.Name}</a>`
-            : html`<${StatusBadge} status="critical">None. Changes fail until one is elected.<//>`,
+          Leader: leader ? html`<a href=${link`nodes/${leader.Name}`}>${leader.Name}</a>` : NO_LEADER,
           Voters: `${voters.length}, of which ${majority(voters.length)} must be up`,
           "May fail": html`<${StatusBadge} status=${FailureTolerance > 0 ? "passing" : voters.length > 1 ? "warning" : "none"}>
             ${FailureTolerance > 0 ? count(FailureTolerance, "server") : voters.length > 1 ? "None: one more failure stops all changes" : "None: there is only one server"}

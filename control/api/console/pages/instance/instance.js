@@ -7,7 +7,8 @@ import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Properties, Show } from "../../parts/page.js";
-import { isHold, isMaintenance, StatusBadge, worst } from "../../parts/status.js";
+import { StateBadge, useStates } from "../../parts/states.js";
+import { isHold, isMaintenance, StatusBadge } from "../../parts/status.js";
 import { addressOf, versionOf } from "../service/instances.js";
 import { Timeline } from "../service/timeline.js";
 import { Actions } from "./actions.js";
@@ -23,11 +24,12 @@ export default function Instance({ params: { name, node, id } }) {
   const data = useData(url`/v1/health/service/${name}?stale&filter=${filter}`, [["service", name]]);
   /** @type {Entry | undefined} */
   const entry = data.value?.[0];
+  const state = useStates().instance(entry?.Node.Node ?? node, id);
   const keeper = entry && keeperOf(entry, self.value.node);
   return html`<${Heading}
       title=${id}
       up=${{ label: name, href: link`services/${name}` }}
-      facts=${entry && html`<${StatusBadge} status=${worst(entry.Checks)} children=${isDrained(entry.Checks) ? "Drained" : undefined} />${versionOf(entry) && html`<span class="text">version ${versionOf(entry)}</span>`}<span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
+      facts=${entry && html`<${StateBadge} of=${state}>${isDrained(entry.Checks) && "Drained"}<//>${versionOf(entry) && html`<span class="text">version ${versionOf(entry)}</span>`}<span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
     >
       ${entry && keeper && keeper.kind !== "cluster" && html`<${Actions} entry=${entry} keeper=${keeper} />`}
     <//>

@@ -2,9 +2,10 @@
 // The page of an edge.
 
 import { byName, count, duration, time } from "../../lib/format.js";
+import { usePolled } from "../../lib/poll.js";
 import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
-import { edgeOf, isSameName, Unjudged, useProblems } from "../../parts/edges.js";
+import { edgeOf, isSameName } from "../../parts/edges.js";
 import { Expiry } from "../../parts/expiry.js";
 import { Show } from "../../parts/page.js";
 import { StatusBadge, StatusCounts } from "../../parts/status.js";
@@ -29,11 +30,11 @@ export function EdgeFacts({ name, traffic }) {
 
 /** @param {{ name: string, data: import("../../lib/live.js").Data }} props `data` is the report on its calls */
 export function Edge({ name, data }) {
-  const { problems, error } = useProblems(true);
-  const own = problems?.filter(({ Service }) => isSameName(Service, name)) ?? [];
+  const { value, error } = usePolled("/v1/status/problems");
+  const own = value?.Problems.filter((/** @type {{ Service: string }} */ { Service }) => isSameName(Service, name)) ?? [];
   return html`${own.length > 0 && html`<${Problems} problems=${own} />`}
     <${Show} data=${data} what="this edge">${(/** @type {Traffic} */ traffic) => html`<${Reported} name=${name} traffic=${traffic} />`}<//>
-    <${Unjudged} error=${error} />`;
+    ${error && html`<p class="note">The problems of this edge cannot be read: ${error.message}</p>`}`;
 }
 
 /** @param {{ problems: import("../overview.js").Urgent[] }} props */

@@ -6,14 +6,15 @@ import { address, byName, count } from "../../lib/format.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Empty, Filter, IfReadable } from "../../parts/page.js";
-import { isHold, isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
+import { StateBadge, urgency, wordsOf } from "../../parts/states.js";
+import { isMaintenance, rank } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 import { successColumn } from "../../parts/traffic.js";
 import { isDrained } from "../instance/decisions.js";
 
 /** @typedef {import("./service.js").Entry} Entry */
 /** @typedef {import("../../parts/traffic.js").Endpoint} Endpoint */
-/** @typedef {Entry & { calls?: Endpoint }} Row */
+/** @typedef {Entry & { calls?: Endpoint, state: import("../../parts/states.js").State }} Row */
 
 /** @param {Entry} entry */
 export const addressOf = ({ Node, Service }) => Service.SocketPath || address(Service.Address || Node.Address, Service.Port);
@@ -29,9 +30,6 @@ function message({ Checks }) {
   return bad.length ? `${bad[0].Name || bad[0].CheckID}: ${bad[0].Output.trim()}` : "";
 }
 
-/** Whether callers avoid an instance whose checks pass. @param {Row} row */
-const isEjected = ({ Checks, calls }) => Boolean(calls?.Ejections.length) && worst(Checks) === "passing";
-
 /** @type {import("../../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
   { key: "id", label: "Instance", cell: ({ Service }) => Service.ID, order: (a, b) => byName(a.Service.ID, b.Service.ID) },
@@ -40,12 +38,8 @@ const COLUMNS = [
     key: "status",
     label: "Status",
     width: "8.5rem",
-    cell: (row) =>
-      isEjected(row)
-        ? html`<${StatusBadge} status="warning">Ejected<//>`
-        : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : row.Checks.some(isHold) ? "Held back" : undefined} />`,
-    order: (a, b) =>
-      rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
+    cell: ({ state, Checks }) => html`<${StateBadge} of=${state}>${isDrained(Checks) && "Drained"}<//>`,
+    order: (a, b) => urgency(a.state) - urgency(b.state) || byName(a.Service.ID, b.Service.ID),
   },
   {
     key: "version",
@@ -94,25 +88,29 @@ const COLUMNS = [
   },
 ];
 
-/** @param {{ entries: Entry[], name: string, endpoints?: Endpoint[] }} props */
-export function Instances({ entries, name, endpoints }) {
+/** @param {{ entries: Entry[], name: string, endpoints?: Endpoint[], states: import("../../parts/states.js").States }} props */
+export function Instances({ entries, name, endpoints, states }) {
   const [text, setText] = useQuery("filter");
   const rows = useMemo(() => {
     const terms = parseFilter(text);
     const calls = new Map(endpoints?.map((row) => [`${row.Node} ${row.ID}`, row]));
     return entries
-      .map((entry) => ({ ...entry, calls: calls.get(`${entry.Node.Node} ${entry.Service.ID}`) }))
+      .map((entry) => ({
+        ...entry,
+        calls: calls.get(`${entry.Node.Node} ${entry.Service.ID}`),
+        state: states.instance(entry.Node.Node, entry.Service.ID),
+      }))
       .filter((entry) => {
-        const { Node, Service, Checks } = entry;
+        const { Node, Service, state } = entry;
         return matches(terms, {
           text: [Service.ID, addressOf(entry)],
           tags: Service.Tags ?? [],
           nodes: [Node.Node],
-          status: [worst(Checks), isEjected(entry) ? "ejected" : ""],
+          status: wordsOf(state),
           meta: Service.Meta ?? {},
         });
       });
-  }, [entries, text, endpoints]);
+  }, [entries, text, endpoints, states]);
   // Columns that would be empty leave their room to the others.
   const unused = [!entries.some(versionOf) && "version", !entries.some(({ Service }) => Service.Tags?.length) && "tags"];
   if (!entries.length)

@@ -79,7 +79,7 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, C
       </ol>`
     }
     ${Clock && html`<p class="soft">${times(Clock)}</p>`}
-    <${Comparison} versions=${{ New, Old }} />
+    <${Comparison} versions=${Percent === 100 ? { New, "Old, in the step before": Old } : { New, Old }} />
     <details>
       <summary>Decisions, and what it cannot see</summary>
       ${decisions.map((one) => html`<p><span class="soft">${one.Time && time(one.Time)}</span> <strong>${stateOf(one)}</strong>: ${one.Reason}</p>`)}

@@ -1,6 +1,8 @@
 // @ts-check
 // The routing rules of a service in words, with an editor for each kind.
 
+import { url } from "../../lib/api.js";
+import { useData } from "../../lib/live.js";
 import { link } from "../../lib/router.js";
 import { html, useState } from "../../lib/ui.js";
 import { Show } from "../../parts/page.js";
@@ -35,7 +37,7 @@ export function Routing({ name, instances }) {
   return html`<div class="stack routing">
     <p class="soft">
       The SDK and the sidecar follow these rules at once.${" "}
-      ${!router.entry && !splitter.entry && !resolver.entry && "There are none, so callers balance over all usable instances. "}
+      ${!router.entry && !splitter.entry && !resolver.entry && "None is stored for this service. "}
       <a href=${link`balance/${name}`}>Try a call</a>
     </p>
     <section class="card">
@@ -57,7 +59,7 @@ export function Routing({ name, instances }) {
     </section>
     <section class="card">
       <div class="card-head"><h2>2. Split</h2>${edit("service-splitter")}</div>
-      <${Shares} name=${name} shares=${shares(name, splitter.entry, resolver.entry)} resolver=${resolver.entry} />
+      <${Split} name=${name} />
     </section>
     <section class="card">
       <div class="card-head"><h2>3. Instances</h2>${edit("service-resolver")}</div>
@@ -74,6 +76,22 @@ export function Routing({ name, instances }) {
     </section>
     ${edited && html`<${RuleEditor} ...${edited} context=${{ name, all, defaults: defaults.data.value, protocolOf, instances }} close=${() => setEdited(null)} />`}
   </div>`;
+}
+
+/** The shares that callers follow: the stored ones, divided between the versions during a release. @param {{ name: string }} props */
+function Split({ name }) {
+  const lists = ["service-splitter", "service-resolver"].map((kind) =>
+    useData(url`/v1/config/${kind}?stale&with-releases`, [
+      ["config", kind],
+      ["service", name],
+    ]),
+  );
+  const [splitter, resolver] = lists.map(({ value }) => entryOf(value, name));
+  const all = shares(name, splitter, resolver);
+  return html`<${Show} data=${lists.find(({ value }) => !value) ?? lists[0]} what="the split">
+    ${() => html`<${Shares} name=${name} shares=${all} resolver=${resolver} />
+      ${all.some(({ subset }) => subset.endsWith("release-new")) && html`<p class="soft">The release divides the calls between the old and the new version. Its share is not stored in these rules.</p>`}`}
+  <//>`;
 }
 
 /** @param {{ resolver: ConfigEntry }} props */

@@ -12,7 +12,8 @@ import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { isEdge } from "../../parts/edges.js";
 import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
-import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
+import { countsOf, StateBadge, Unjudged, useStates } from "../../parts/states.js";
+import { StatusBadge, StatusCounts } from "../../parts/status.js";
 import { Cause, Failures, figure, RefusedReporters, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
 import { ServiceCalls } from "./calls.js";
@@ -46,19 +47,16 @@ export default function Service({ params: { name, tab } }) {
   const mayRelease = mayWrite && Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
   const [calls, problem] = [total(traffic?.Services ?? []), traffic?.Problems?.[0]];
   const open = traffic?.Services[0]?.Connections?.Open ?? 0;
-  const counts = useMemo(() => {
-    /** @type {Record<string, number>} */
-    const counts = {};
-    for (const { Checks } of entries ?? []) counts[worst(Checks)] = (counts[worst(Checks)] ?? 0) + 1;
-    return counts;
-  }, [entries]);
+  const states = useStates();
+  const counts = countsOf(entries?.map(({ Node, Service }) => states.instance(Node.Node, Service.ID)) ?? []);
   const checks = useMemo(() => uniqueChecks(entries ?? []), [entries]);
   const failing = checks.filter(({ Status }) => Status !== "passing").length;
   const tabs = [
     {
       key: "instances",
       label: html`Instances <span class="soft">${entries?.length}</span>`,
-      show: () => html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />`,
+      show: () =>
+        html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} states=${states} />`,
     },
     { key: "calls", label: "Calls", show: () => html`<${ServiceCalls} name=${name} traffic=${traffic} />` },
     { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
@@ -83,7 +81,7 @@ export default function Service({ params: { name, tab } }) {
   return html`<${Heading}
       title=${name}
       up=${{ label: "Services", href: link`services` }}
-      facts=${facts}
+      facts=${facts && html`${(hasEdge || Boolean(entries?.length)) && html`<${StateBadge} of=${states.service(name)} />`}${facts}`}
     >
       ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
     <//>
@@ -94,6 +92,7 @@ export default function Service({ params: { name, tab } }) {
     <//>
     ${releaseError && html`<p class="note">The release cannot be read: ${releaseError.message}</p>`}
     <${RefusedReporters} traffic=${traffic} />
+    <${Unjudged} states=${states} />
     <${Unmeasured} error=${error} />`;
 }
 
