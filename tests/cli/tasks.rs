@@ -13,7 +13,7 @@ use crate::shop::{Shop, squeezed};
 const TASKS: [(&str, &str, &[&str]); 26] = [
     ("see all services", "callboard services list", &[
         "SERVICE STATUS PASSING WARNING CRITICAL MAINTENANCE",
-        "cart passing 1 0 0 0", "consul passing 1 0 0 0", "db passing 2 0 0 0", "web critical 1 0 1 0",
+        "cart passing 1 0 0 0", "consul passing 1 0 0 0", "db passing 2 0 0 0", "web warning 1 0 1 0",
     ]),
     ("alert on unhealthy services", "callboard services list -status warning,critical -o name", &["web"]),
     ("find out why an instance fails", "callboard services get web", &[

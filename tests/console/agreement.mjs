@@ -23,7 +23,7 @@ async function call(address) {
   outcomes.push({ at: performance.now(), ok: response.ok });
 }
 const start = async (name) =>
-  (await harness(`sidecar --control ${node} --caller ${name} --admin 127.0.0.1:0 --threads 1 --upstream cart=127.0.0.1:0`)).upstreams.cart;
+  (await harness(`sidecar CALLBOARD_CALLER=${name} --control ${node} --admin 127.0.0.1:0 --threads 1 --upstream cart=127.0.0.1:0`)).upstreams.cart;
 
 await drive(async (page) => {
   const row = (name) => page.getByRole("row", { name });
@@ -43,14 +43,14 @@ await drive(async (page) => {
   };
 
   // Each job makes its calls in a moment, and ends.
-  let jobs = 0;
-  await until("the callers' own figures", async () => {
+  const runJob = async () => {
     const job = await start("job");
-    for (let made = 0; made < 40; made++) await call(job);
+    for (let made = 0; made < 60; made++) await call(job);
     await harness("stop");
-    await sleep(1500);
-    return ++jobs >= 8 && agrees();
-  });
+    await sleep(2500);
+  };
+  while (performance.now() < begun + 20_000) await runJob();
+  await until("the callers' own figures", async () => (await agrees()) || runJob());
 
   broken = "cart-2";
   await until("an ejection", async () => (await api("GET", "/v1/status/services")).UnhealthyInstances.map(({ State }) => State).join() === "ejected");

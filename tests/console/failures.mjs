@@ -15,7 +15,7 @@ const Services = [
 ];
 const report = () => api("PUT", "/v1/traffic", { Caller: "shop", Process: "p", PeriodMs: 5000, Services });
 await report();
-setInterval(report, 2000);
+setInterval(report, 5000);
 
 await drive(async (page) => {
   const row = (name) => page.locator(".rows").getByRole("row", { name });
@@ -44,12 +44,12 @@ await drive(async (page) => {
   await page.getByRole("button", { name: /^db 100 % success .* 1 ejected/ }).waitFor();
   await row(/^shop cart 99.9 % 200 0.1 %/).waitFor();
 
-  // Figures without a verdict, and then no figures.
+  // Figures without a verdict, and then no figures. The state does not depend on what this page can read of them.
   const earlier = { Services: [{ Service: "db", Rate: 1, ErrorShare: 0.6 }], Edges: [], Endpoints: [], Incomplete: false };
   await page.route("**/v1/traffic", (route) => route.fulfill({ json: earlier }));
   await page.goto(`${node}/ui/dc1/services`);
   await row(/^db 40.0 %/).waitFor();
   await page.route("**/v1/traffic", (route) => route.fulfill({ body: "not JSON" }));
   await page.getByText("The success rates cannot be read").waitFor();
-  await row(/^db – Passing/).waitFor();
+  await row(/^db – Degraded/).waitFor();
 });

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::harness::{command, converse};
 
 /// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE`, `sidecar FLAGS`
-/// and `stop` for the last sidecar, and gets a line of JSON for each.
+/// with variables among them, and `stop` for the last sidecar, and gets a line of JSON for each.
 fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     run_at(["n1", "n2", "n3", "agent"], script, acl, variables);
 }
@@ -49,10 +49,13 @@ fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables
     converse(
         command.arg(MANAGEMENT).envs(variables.iter().copied()),
         |words| match words {
-            ["sidecar", flags @ ..] => {
+            ["sidecar", words @ ..] => {
+                let (variables, flags): (Vec<&str>, Vec<&str>) =
+                    words.iter().partition(|it| it.starts_with("CALLBOARD_"));
                 sidecars.push(Process::start(
                     Command::new(binaries::sidecar())
                         .args(flags)
+                        .envs(variables.iter().filter_map(|it| it.split_once('=')))
                         .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
                 ));
                 Some(sidecars.last()?.line(LONG))

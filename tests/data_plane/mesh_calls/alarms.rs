@@ -87,14 +87,16 @@ fn a_failed_instance_is_a_warning_until_it_is_the_last() {
         ["web-1", "web-2"].map(|id| instance(&stage, id, application.address.port()));
     until_passing(&stage, 2);
 
-    for (killed, severity, code) in [(0, "warning", 0), (1, "critical", 8)] {
+    for (killed, severity, state, code) in
+        [(0, "warning", "degraded", 0), (1, "critical", "down", 8)]
+    {
         sidecars[killed].process.kill();
         until_passing(&stage, 1 - killed);
         let problems = stage.problems();
         assert_eq!(problems[0]["Severity"], severity, "{problems:?}");
         let (status, shown) = stage.command_as(MANAGEMENT, "status");
         assert_eq!(status, code);
-        assert!(shown.contains(&format!("web {severity}")), "{shown}");
+        assert!(shown.contains(&format!("web {state}")), "{shown}");
 
         let shown = stage.output("doctor web");
         assert_eq!(shown.contains(" fail web-1 on"), code == 8, "{shown}");

@@ -10,7 +10,7 @@ use imbl::OrdMap;
 
 use super::pair::Pair;
 use super::series::{STEP_S, Step};
-use super::volume::Amounts;
+use super::volume::{Amounts, Period};
 
 /// The maximum number of pairs of caller and service that are remembered, and that a report lists.
 pub(super) const PAIRS_MAX: usize = 20_000;
@@ -40,9 +40,7 @@ pub(super) struct Caller<'a> {
     /// As in [`Pair`].
     pub(super) is_credible: bool,
     pub(super) is_public: bool,
-    /// The time that its summary covers, and how long the ledger has held that back.
-    pub(super) period_s: f64,
-    pub(super) held_s: f64,
+    pub(super) period: Period,
 }
 
 impl History {
@@ -80,8 +78,7 @@ impl History {
         let pair = Arc::make_mut(self.pairs.entry(key).or_insert_with(new));
         pair.is_credible |= caller.is_credible;
         pair.is_public |= caller.is_public;
-        pair.volume
-            .add(Amounts::of(calls), caller.period_s, now_s - caller.held_s);
+        pair.volume.add(Amounts::of(calls), caller.period, now_s);
 
         let series = |pair: &Pair| pair.routes.len() + pair.instances.len();
         let series_before = series(pair);

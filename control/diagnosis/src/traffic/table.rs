@@ -11,6 +11,7 @@ use tracing::warn;
 use super::arrival::rows_mut;
 use super::history::{Caller, History};
 use super::rows::{OUTSIDE, rows, size};
+use super::volume::Period;
 
 /// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
@@ -60,14 +61,14 @@ impl TrafficTable {
     ) -> TrafficReceipt {
         self.expire(now);
         let key = (summary.caller.clone(), summary.process.clone());
-        self.size -= self.summaries.remove(&key).map_or(0, |stored| stored.size);
+        let last = self.summaries.remove(&key);
 
         let mut receipt = TrafficReceipt::default();
         receipt.next_ms = self.interval_ms();
         receipt.detailed = true;
         receipt.diagnoses = true;
         receipt.counts_good_calls = true;
-        if let Some(mut stored) = self.admit(summary, &may_read, Duration::ZERO, now) {
+        if let Some(mut stored) = self.admit(summary, last, &may_read, Duration::ZERO, now) {
             // Bit `n` is that of the `n`th service.
             stored.readable = stored.summary.services.iter().rfold(0, |bits, calls| {
                 bits << 1 | u128::from(may_read(&calls.service))
@@ -81,11 +82,10 @@ impl TrafficTable {
     /// Replaces the calls that a process has served, which the ledger has `held` back until now.
     pub(super) fn put_served(&mut self, summary: TrafficSummary, held: Duration, now: Instant) {
         let key = (summary.caller.clone(), summary.process.clone());
-        self.size -= self.served.remove(&key).map_or(0, |stored| stored.size);
-
-        if !summary.served.is_empty()
-            && let Some(stored) = self.admit(summary, |_| true, held, now)
-        {
+        let last = self.served.remove(&key);
+        if summary.served.is_empty() {
+            self.size -= last.map_or(0, |stored| stored.size);
+        } else if let Some(stored) = self.admit(summary, last, |_| true, held, now) {
             self.served.insert(key, stored);
         }
     }
@@ -124,20 +124,29 @@ impl TrafficTable {
     }
 
     /// Reserves the memory of a summary and adds it to the history; none if the table is full.
+    /// It takes the place of the `last` one of its process.
     fn admit(
         &mut self,
         mut summary: TrafficSummary,
+        last: Option<StoredSummary>,
         may_read: impl Fn(&str) -> bool,
         held: Duration,
         now: Instant,
     ) -> Option<StoredSummary> {
+        self.size -= last.as_ref().map_or(0, |stored| stored.size);
+        let fresh = last.map(|stored| now.saturating_duration_since(stored.counted));
+        let period = Period {
+            length_s: f64::from(summary.period_ms) / 1000.0,
+            fresh_s: fresh.map_or(f64::INFINITY, |it| it.as_secs_f64()),
+            held_s: held.as_secs_f64(),
+        };
+
         for (name, calls) in rows(&summary) {
             let caller = Caller {
                 name,
                 is_credible: may_read(&calls.service),
                 is_public: name == OUTSIDE || summary.edge.is_some(),
-                period_s: f64::from(summary.period_ms) / 1000.0,
-                held_s: held.as_secs_f64(),
+                period,
             };
             if !self.history.add(caller, calls, now) {
                 self.note_full(now);

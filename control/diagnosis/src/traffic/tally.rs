@@ -1,6 +1,6 @@
 //! The calls of some time by their outcome: the unit of the history.
 
-use callboard_proto::api::traffic::{RouteCalls, ServiceCalls};
+use callboard_proto::api::traffic::{EndpointCalls, FailureCount, RouteCalls, ServiceCalls};
 use callboard_proto::good_calls::{Comparison, Outcomes, Share, Usual};
 use callboard_proto::text_facts::CallStatus;
 
@@ -74,7 +74,7 @@ impl Tally {
         tally.served = calls.served as f32;
         tally.turned_away = calls.turned_away as f32;
 
-        let failed = tally.failed;
+        let failed = (tally.failed - repeated(service, &row.route)).max(0.0);
         if has_worked {
             tally.broken = failed;
             tally.doubtful = doubtful(service, &row.route).min(failed);
@@ -152,11 +152,28 @@ impl Tally {
     }
 }
 
-/// The failures on a route whose status may be right. Without rows of routes, the empty one has all.
+/// An attempt that gets no connection is repeated at another instance while one is healthy. A client
+/// that reports no retries counts it as a call, which its application has not lost.
+fn repeated(service: &ServiceCalls, route: &str) -> f32 {
+    let mut endpoints = service.endpoints.iter();
+    let is_healthy = |at: &EndpointCalls| at.calls > 0 && at.errors == 0 && at.unanswered == 0;
+    if service.retried.is_empty() && service.errors > 0 && endpoints.any(is_healthy) {
+        failures(service, route, |cause| cause == FailureCount::NO_CONNECTION)
+    } else {
+        0.0
+    }
+}
+
 fn doubtful(service: &ServiceCalls, route: &str) -> f32 {
+    failures(service, route, |cause| {
+        CallStatus::of_cause(cause).is_some_and(CallStatus::is_doubtful)
+    })
+}
+
+/// The failures of some causes on a route. Without rows of routes, the empty one has all.
+fn failures(service: &ServiceCalls, route: &str, is_counted: impl Fn(&str) -> bool) -> f32 {
     let rows = service.failures.iter();
-    rows.filter(|row| row.route == route || service.routes.is_empty())
-        .filter(|row| CallStatus::of_cause(&row.cause).is_some_and(CallStatus::is_doubtful))
+    rows.filter(|row| (row.route == route || service.routes.is_empty()) && is_counted(&row.cause))
         .map(|row| row.calls as f32)
         .sum()
 }

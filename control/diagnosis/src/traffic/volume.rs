@@ -20,6 +20,16 @@ pub(super) struct Amounts {
     pub(super) received: f64,
 }
 
+/// The time that a summary covers, in seconds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Period {
+    pub(super) length_s: f64,
+    /// The time since the last summary of its process. No time counts twice.
+    pub(super) fresh_s: f64,
+    /// How long the ledger has held the summary back.
+    pub(super) held_s: f64,
+}
+
 /// Times are in seconds since the beginning of the history. Its first summaries began before that.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Volume {
@@ -49,8 +59,9 @@ impl Amounts {
 
 impl Volume {
     /// Divides the amounts of a period among its steps, by the time that it spends in each.
-    pub(super) fn add(&mut self, amounts: Amounts, period_s: f64, end_s: f64) {
-        let begin_s = end_s - period_s.min(PERIOD_COUNTED_S);
+    pub(super) fn add(&mut self, amounts: Amounts, period: Period, now_s: f64) {
+        let end_s = now_s - period.held_s;
+        let begin_s = end_s - period.length_s.min(period.fresh_s).min(PERIOD_COUNTED_S);
         self.since_s = Some(self.since_s.map_or(begin_s, |it| it.min(begin_s)));
 
         let length_s = f64::from(STEP_S);
@@ -58,7 +69,7 @@ impl Volume {
             let from_s = begin_s.max(step as f64 * length_s);
             let to_s = end_s.min((step + 1) as f64 * length_s);
             let sum = self.steps.entry(step).or_default();
-            sum.add(amounts, (to_s - from_s) / period_s);
+            sum.add(amounts, (to_s - from_s) / period.length_s);
         }
     }
 

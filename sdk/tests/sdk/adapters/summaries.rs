@@ -2,10 +2,12 @@
 
 use std::io::Write;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Path;
+use axum::response::Redirect;
 use axum::routing::get;
 use callboard::Client;
 use callboard::axum::serve;
@@ -150,6 +152,51 @@ fn statuses() -> Router {
     Router::new()
         .route("/status/{status}", get(respond))
         .route("/users/{name}", get(async || "hello"))
+}
+
+#[tokio::test]
+async fn a_call_with_retries_counts_once_and_a_redirect_to_itself_is_no_move() {
+    let attempts = Arc::new(AtomicU64::new(0));
+    let flaky = async move || match attempts.fetch_add(1, Relaxed) {
+        0 => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::OK,
+    };
+    let router = statuses()
+        .route("/flaky", get(flaky))
+        .route(
+            "/loop",
+            get(async || Redirect::permanent("https://shop.test/loop")),
+        )
+        .route("/moved", get(async || Redirect::permanent("/flaky")));
+    let registry = Registry::start();
+    let router = serve(listener().await, router);
+    let _web = start(&reporting(&registry, "web"), "web", router).await;
+
+    let shop = reporting(&registry, "shop");
+    for (path, status) in [
+        ("/flaky", 200),
+        ("/status/503", 503),
+        ("/loop", 308),
+        ("/moved", 308),
+    ] {
+        let response = shop.service("web").unwrap().get(path).send().await.unwrap();
+        assert_eq!(response.status(), status);
+        response.text().await.unwrap();
+    }
+    shop.shutdown().await;
+
+    let rows = reported(&registry, Rows::Called, 4).await;
+    let sum = |count: fn(&ServiceCalls) -> u64| rows.iter().map(count).sum::<u64>();
+    assert_eq!([sum(|it| it.calls), sum(|it| it.errors)], [4, 1]);
+    assert_eq!(
+        sum(|it| it.routes.iter().map(|row| row.redirected).sum()),
+        1
+    );
+
+    // The call that fails for good has three attempts.
+    assert_eq!(sum(|it| it.retried.iter().map(|row| row.calls).sum()), 3);
+    assert_eq!(sum(|it| it.endpoints.iter().map(|row| row.errors).sum()), 4);
+    assert!(registry.look(|state| state.summaries().any(|it| it.last)));
 }
 
 #[tokio::test]

@@ -90,7 +90,7 @@ function Split({ name }) {
   const all = shares(name, splitter, resolver);
   return html`<${Show} data=${lists.find(({ value }) => !value) ?? lists[0]} what="the split">
     ${() => html`<${Shares} name=${name} shares=${all} resolver=${resolver} />
-      ${all.some(({ subset }) => subset.endsWith("release-new")) && html`<p class="soft">The release divides the calls between the old and the new version. Its share is not stored in these rules.</p>`}`}
+      ${all.some(({ subset }) => subset.endsWith("release-new")) && html`<p class="note">The release divides the calls between the old and the new version. Its share is not stored in these rules.</p>`}`}
   <//>`;
 }
 
