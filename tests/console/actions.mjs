@@ -76,9 +76,10 @@ await drive(async (page, { expect, asks }) => {
 
   // Another client changes the rule meanwhile.
   await add("2. Split");
+  await page.getByLabel("Percent").first().waitFor();
   await api("PUT", "/v1/config", { Kind: "service-splitter", Name: "web", Splits: [{ Weight: 50, ServiceSubset: "v1" }, { Weight: 50, ServiceSubset: "v2" }] });
   await press("Save");
-  await page.getByText("Another client has changed this rule").waitFor();
+  await page.getByText("It has changed since you opened it").waitFor();
   await page.keyboard.press("Escape");
 
   // A route, and its removal.

@@ -65,18 +65,21 @@ await drive(async (page, { expect, asks }) => {
   assert.match(await value("app/web/config.json"), /4/);
   assert.equal(await flags("app/web/config.json"), String(LARGE));
 
-  // Two people change different lines: both changes are kept.
+  // Two people change neighbouring lines: the comparison is with their value, and the text can be completed.
   await press("Edit");
   await text.fill(`{\n  "replicas": 5,\n  "log": "info"\n}`);
   await put("app/web/config.json", `{\n  "replicas": 4,\n  "log": "info",\n  "new": 1\n}`);
   await page.getByText("This key has changed since you began").waitFor();
   await press("Compare and save");
   await press("Save");
-  await page.getByText("The key was changed while you edited it").waitFor();
+  await page.getByText("It has changed since you opened it").waitFor();
   await accessible(page);
   assert.match(await value("app/web/config.json"), /4/, "theirs stays until the decision");
-  await page.getByLabel("Text to save").fill(`{\n  "replicas": 5,\n  "log": "info",\n  "new": 1\n}`);
-  await press("Compare with theirs and save");
+  await press("Go on from the present state");
+  await page.getByRole("cell", { name: `Removed:   "new": 1` }).waitFor();
+  await press("Go on editing");
+  await text.fill(`{\n  "replicas": 5,\n  "log": "info",\n  "new": 1\n}`);
+  await press("Compare and save");
   await press("Save");
   await page.getByText("Saved app/web/config.json").first().waitFor();
   await until("the merged value", async () => (await value("app/web/config.json")) === `{\n  "replicas": 5,\n  "log": "info",\n  "new": 1\n}`);

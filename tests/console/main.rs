@@ -7,6 +7,7 @@
 mod catalog;
 mod cluster;
 mod datacenters;
+mod dialogs;
 mod edge;
 mod fleet;
 mod harness;

@@ -66,14 +66,18 @@ impl Registry {
             Command::Release(command) => self.apply_release(command, &mut change),
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Acme(command) => self.apply_acme(command, &mut change),
-            Command::Noted(command, note) => {
-                // A note is applied after the inner command, because a new version in the history
-                // needs the raised index.
-                let before = self.before_write(&command);
-                let outcome = self.apply(*command, change.touched);
-                self.apply_note(note, before, change.touched);
-                outcome
-            }
+            Command::If(conditional) => self.apply_if(*conditional, None, change.touched),
+            Command::Noted(command, note) => match *command {
+                Command::If(conditional) => self.apply_if(*conditional, Some(note), change.touched),
+                command => {
+                    // A note is applied after the inner command, because a new version in the
+                    // history needs the raised index.
+                    let before = self.before_write(&command);
+                    let outcome = self.apply(command, change.touched);
+                    self.apply_note(note, before, change.touched);
+                    outcome
+                }
+            },
             Command::KeepAddresses(write) => {
                 // Virtual addresses are freed only after the write, so that a service that loses
                 // its last mesh instance and gains another keeps its address.

@@ -129,6 +129,7 @@ impl Registry {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            | Command::If(_)
             | Command::Noted(..) => Vec::new(),
         };
 

@@ -71,6 +71,7 @@ mod kv;
 mod lock_delay;
 mod mesh;
 mod node;
+mod premise;
 pub mod prepared_query;
 mod query;
 mod release;
@@ -96,14 +97,14 @@ mod tests;
 pub use checkpoint::CheckpointError;
 pub use command::{
     AclCommand, AclRefusal, AcmeCommand, Author, AutopilotCommand, AutopilotSettings,
-    BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command, CommercialSettings, ConnectCommand,
-    Decision, DecisionCommand, DecisionVerb, Fact, FactKey, Federate, Figures, GlobalKey,
-    GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, LedgerEntry, LedgerPage, MeshWrite,
-    Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Note, OLDEST_COMMANDS,
-    Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX,
-    Refusal, Registration, Release, ReleaseCommand, Replicate, RestoreCommand, Restoring, RowVerb,
-    Subject, Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, commands_needed, entry_beginning,
-    known_entry,
+    BridgeCommand, BridgeRequest, CaRoot, CaSettings, Command, CommercialSettings, Conditional,
+    ConditionalWrite, ConnectCommand, Decision, DecisionCommand, DecisionVerb, Fact, FactKey,
+    Federate, Figures, GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb,
+    LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
+    NodeUpdate, Note, OLDEST_COMMANDS, Outcome, PIECE_MAX, Piece, Premise, PrimaryRow, Prune,
+    QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, Release,
+    ReleaseCommand, Replicate, RestoreCommand, Restoring, RowVerb, Subject, Tally, TxnFault, TxnOp,
+    TxnOutcome, TxnRow, Write, commands_needed, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;

@@ -191,6 +191,7 @@ impl Registry {
             | Command::Release(..)
             | Command::Bridge(..)
             | Command::Acme(AcmeCommand::Delete { .. })
+            | Command::If(_)
             | Command::Noted(..) => false,
         }
     }

@@ -80,8 +80,9 @@ impl Releases {
         }))
     }
 
-    /// Carries out a request. With an `id`, it is meant for that release only. Returns the id of
-    /// the release, unless there was none to clear.
+    /// Carries out a request. With an `id`, it is meant for that release only, and with a `state`,
+    /// for one in that state; `none` stands for no release. Returns the id of the release, unless
+    /// there was none to clear.
     ///
     /// # Errors
     /// When the request is refused, or this node does not lead.
@@ -89,6 +90,7 @@ impl Releases {
         &self,
         service: &str,
         id: Option<u64>,
+        state: Option<&str>,
         action: Action,
     ) -> Result<Option<u64>, Error> {
         // The lock keeps the leader's own decisions from coming between this read and its write.
@@ -100,6 +102,13 @@ impl Releases {
             .term()
             .ok_or(callboard_cluster::Error::NoLeader)?;
         let registry = self.with_rows(&term, service).await?;
+        let present = registry.release(service).map(|last| last.state.to_string());
+        let present = present.as_deref().unwrap_or("none");
+        if let Some(state) = state.filter(|state| *state != present) {
+            return Err(Error::Conflict(format!(
+                "the state of the release of {service} is {present}, not {state:?}"
+            )));
+        }
         let Some(release) = act(&registry, service, id, action)? else {
             return Ok(None);
         };

@@ -1,7 +1,6 @@
 // @ts-check
 // Requests to the public HTTP API, with the token of this tab. Nothing else in the console calls `fetch`.
 
-import { notify } from "../parts/notice.js";
 import { signal } from "./ui.js";
 
 /** The address of the server, ends in a slash. The console is at `ui/assets/VERSION/` below it. */
@@ -41,10 +40,12 @@ export class Refused extends Error {
   /**
    * @param {number} status
    * @param {string} text
+   * @param {Headers} [headers]
    */
-  constructor(status, text) {
+  constructor(status, text, headers = new Headers()) {
     super(text.trim() || `The server answered with status ${status}.`);
     this.status = status;
+    this.headers = headers;
   }
 }
 
@@ -72,7 +73,7 @@ export function url(parts, ...values) {
  * @property {number} index the value of `X-Consul-Index`, or 0
  */
 
-/** Whether rows were left out because the token may not read them. @param {Answer} answer */
+/** Whether rows were left out because the token may not read them. @param {{ headers: Headers }} answer */
 export const isFiltered = ({ headers }) => headers.get("X-Consul-Results-Filtered-By-ACLs") === "true";
 
 /**
@@ -101,7 +102,7 @@ export async function send(method, path, { body, accept, signal, datacenter = re
     if (signal?.aborted) throw error;
     throw new Unreachable();
   }
-  if (!response.ok) throw new Refused(response.status, await response.text().catch(() => ""));
+  if (!response.ok) throw new Refused(response.status, await response.text().catch(() => ""), response.headers);
   return response;
 }
 
@@ -131,21 +132,29 @@ export async function get(path, signal) {
 }
 
 /**
- * Changes something: PUT, or another method. Returns the decoded body, or its text if it is not JSON.
- * @param {string} path
- * @param {unknown} [body]
- * @param {string} [method]
- * @returns {Promise<any>}
+ * Parses JSON without loss: integers that a number cannot hold become a `bigint`.
+ * @param {string} content
  */
-export async function write(path, body, method = "PUT") {
-  if (readOnly.peek()) throw new Error("The console is in read-only mode.");
-  const response = await send(method, path, { body });
-  const ignored = response.headers.get("X-Callboard-Ignored");
-  if (ignored?.includes("Rules.")) notify(`These parts of the policy are unknown, and grant nothing: ${ignored}`);
-  const text = await response.text();
-  try {
-    return JSON.parse(text);
-  } catch {
-    return text;
-  }
+export function parse(content) {
+  // A reviver makes parsing several times slower.
+  if (!/\d{16}/.test(content)) return JSON.parse(content);
+  const exact = (/** @type {string} */ _, /** @type {unknown} */ value, /** @type {{ source?: string }} */ context) =>
+    typeof value === "number" && !Number.isSafeInteger(value) && /^\d+$/.test(context?.source ?? "") ? BigInt(context.source ?? 0) : value;
+  return JSON.parse(content, /** @type {any} */ (exact));
 }
+
+/**
+ * Reads JSON once, with what the headers say about it. The value is `null` if it does not exist.
+ * @param {string} path
+ * @returns {Promise<{ value: any, index: number, filtered: boolean }>}
+ */
+export async function find(path) {
+  const { text, headers } = await read(path).catch((error) => {
+    if (error.status !== 404) throw error;
+    return { text: "null", headers: error.headers };
+  });
+  return { value: parse(text), index: Number(headers.get("X-Consul-Index")), filtered: isFiltered({ headers }) };
+}
+
+/** The path of a key below a route. Browsers remove `.` and `..` as parts of a path, also if they are encoded. @param {string} route @param {string} key */
+export const keyPath = (route, key) => route + (/^\.\.?$/.test(key) ? "%2F" : "/") + encodeURIComponent(key);

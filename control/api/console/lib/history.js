@@ -1,7 +1,7 @@
 // @ts-check
 // Where the versions of keys and config entries are, and who wrote them.
 
-import { url } from "./api.js";
+import { keyPath, url } from "./api.js";
 
 /**
  * @typedef {{
@@ -11,7 +11,7 @@ import { url } from "./api.js";
  */
 
 /** @param {string} key */
-export const keyHistory = (key) => url`/v1/history/kv/${key}`;
+export const keyHistory = (key) => keyPath("/v1/history/kv", key);
 
 /** @param {string} kind @param {string} name */
 export const configHistory = (kind, name) => url`/v1/history/config/${kind}/${name}`;

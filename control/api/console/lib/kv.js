@@ -1,45 +1,31 @@
 // @ts-check
 // Keys and values: reading, writing with compare-and-set, and the format of `consul kv export`.
 
-import { read, Refused, url, write } from "./api.js";
+import { find, keyPath, parse, Refused, url } from "./api.js";
 import { link, segment } from "./router.js";
 
 /** @typedef {number | bigint} Flags 64 bits without a sign, more than a JavaScript number can hold */
 /** @typedef {{ Key: string, Value: string | null, Flags: Flags, Session?: string, LockIndex: number, CreateIndex: number, ModifyIndex: number }} Entry */
 
+/** @typedef {import("./change.js").Write} Write */
+
+/** The page of a key, whatever it ends in. @param {string} key */
+export const keyPage = (key) => link`kv/` + key.split("/").map(segment).join("/") + "/edit";
+
 /**
  * The page of a key, or of a folder if it ends in a slash, as in Consul's console.
  * @param {string} key
  */
-export function page(key) {
-  const rest =
-    key === ""
-      ? ""
-      : key
-          .split("/")
-          .map((part, at, all) => (part === "" && at === all.length - 1 ? "" : segment(part)))
-          .join("/");
-  return link`kv/` + rest + (key === "" || key.endsWith("/") ? "" : "/edit");
-}
+export const page = (key) => (key === "" || key.endsWith("/") ? keyPage(key).replace(/%2500\/edit$/, "") : keyPage(key));
 
 /** The folder that contains a key or a folder. @param {string} key */
-export const folderOf = (key) => key.slice(0, key.lastIndexOf("/", key.length - 2) + 1);
+export const folderOf = (key) => key.slice(0, key.slice(0, -1).lastIndexOf("/") + 1);
 
 /** The last part of a key; a folder keeps its slash. @param {string} key */
 export const nameOf = (key) => key.slice(folderOf(key).length);
 
 /** @param {string} key */
-export const path = (key) => url`/v1/kv/${key}`;
-
-/**
- * Parses JSON without loss: integers that a number cannot hold become a `bigint`.
- * @param {string} content
- */
-function parse(content) {
-  const exact = (/** @type {string} */ _, /** @type {unknown} */ value, /** @type {{ source?: string }} */ context) =>
-    typeof value === "number" && !Number.isSafeInteger(value) && /^\d+$/.test(context?.source ?? "") ? BigInt(context.source ?? 0) : value;
-  return JSON.parse(content, /** @type {any} */ (exact));
-}
+export const path = (key) => keyPath("/v1/kv", key);
 
 /**
  * The reverse of `parse`.
@@ -55,28 +41,25 @@ function encode(value, indent) {
  * Reads below a prefix; no keys are an empty list.
  * @param {string} prefix
  * @param {"keys" | "recurse"} what
- * @returns {Promise<any[]>}
+ * @returns {Promise<{ rows: any[], index: number, filtered: boolean }>}
  */
 export async function below(prefix, what) {
-  try {
-    return parse((await read(`${path(prefix)}?${what}`)).text);
-  } catch (error) {
-    if (error instanceof Refused && error.status === 404) return [];
-    throw error;
-  }
+  const { value, index, filtered } = await find(`${path(prefix)}?${what}`);
+  for (const row of value ?? []) if (!(row.Key ?? row).startsWith(prefix)) throw new Error(REWRITTEN);
+  return { rows: value ?? [], index, filtered };
 }
+
+/** A proxy that merges slashes or resolves dots would direct a write to other keys. */
+const REWRITTEN = "The response is about another key. A proxy before the console must pass paths on unchanged.";
 
 /**
  * @param {string} key
  * @returns {Promise<Entry | null>}
  */
 export async function readKey(key) {
-  try {
-    return parse((await read(path(key))).text)[0];
-  } catch (error) {
-    if (error instanceof Refused && error.status === 404) return null;
-    throw error;
-  }
+  const entry = (await find(path(key))).value?.[0] ?? null;
+  if (entry && entry.Key !== key) throw new Error(REWRITTEN);
+  return entry;
 }
 
 /** @param {string | null} base64 */
@@ -84,18 +67,45 @@ export function bytes(base64) {
   return Uint8Array.from(atob(base64 ?? ""), (sign) => sign.charCodeAt(0));
 }
 
-/**
- * The text of a value; `null` if it is not text.
- * @param {string | null} base64
- */
-export function text(base64) {
+/** The text of a value; `null` if it is not UTF-8. @param {string | null} base64 */
+export function utf8(base64) {
   try {
-    const found = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes(base64));
-    return /[\x00-\x08\x0b\x0c\x0e-\x1f]/.test(found) ? null : found;
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes(base64));
   } catch {
     return null;
   }
 }
+
+/** The text of a value; `null` if it is not UTF-8, or has characters that a page does not show. @param {string | null} base64 */
+export function text(base64) {
+  const found = utf8(base64);
+  return found === null || /[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]/.test(found) ? null : found;
+}
+
+/** Any value as visible text: `\xHH` stands for a byte, and `\\` for a backslash. @param {string | null} base64 */
+export function escaped(base64) {
+  const found = utf8(base64);
+  const escape = (/** @type {string} */ sign) => (sign === "\\" ? "\\\\" : `\\x${sign.charCodeAt(0).toString(16).padStart(2, "0")}`);
+  return (found ?? atob(base64 ?? "")).replace(found === null ? /[^\t\n -[\]-~]/g : /[\x00-\x08\x0b-\x1f\x7f\\]/g, escape);
+}
+
+/** The reverse of `escaped`. A backslash that begins no escape stands for itself. @param {string} content */
+export function unescaped(content) {
+  const unescape = (/** @type {string} */ _, /** @type {string} */ code) => (code ? String.fromCharCode(parseInt(code, 16)) : "\\");
+  return btoa(atob(base64(content)).replace(/\\(?:x([0-9a-f]{2})|\\)/gi, unescape));
+}
+
+/** Two values as texts to compare. @param {(string | null)[]} values */
+export function comparable(...values) {
+  const texts = values.map(text);
+  return texts.includes(null) ? values.map(escaped) : /** @type {string[]} */ (texts);
+}
+
+/** All that a write can replace, as text. @param {Entry | null} entry */
+export const describe = (entry) =>
+  entry
+    ? `${text(entry.Value) ?? escaped(entry.Value)}\n\nFlags ${entry.Flags}, index ${entry.ModifyIndex}${entry.Session ? ", locked" : ""}`
+    : "It does not exist.";
 
 /**
  * Bytes as hexadecimal numbers and signs, 16 a line.
@@ -123,20 +133,18 @@ export function base64(value) {
   return btoa(signs);
 }
 
-/**
- * Writes a key if nobody else has changed it.
- * @param {string} key
- * @param {string | Blob} value
- * @param {{ flags: string, index: number }} options `index` is the expected ModifyIndex, 0 for a new key
- * @returns {Promise<boolean>} false if it has another index
- */
-export async function put(key, value, { flags, index }) {
-  // A Blob without a type keeps the browser from adding one.
-  const body = typeof value === "string" ? new Blob([value]) : value;
-  return write(`${path(key)}${url`?cas=${index}&flags=${flags}`}`, body);
-}
+/** @typedef {{ key: string, flags: Flags | string, value: string }} Exported the value is in base64 */
+/** @typedef {Exported & { index: number }} Row `index` is the expected ModifyIndex, 0 for a new key */
 
-/** @typedef {{ key: string, flags: Flags, value: string }} Exported */
+/**
+ * Writes a key if it has the expected index.
+ * @param {Write} write
+ * @param {Row} row
+ */
+export function put(write, { key, value, flags, index }) {
+  // A Blob without a type keeps the browser from adding one.
+  return write(`${path(key)}${url`?cas=${index}&flags=${String(flags)}`}`, new Blob([bytes(value)]));
+}
 
 /** @param {Entry[]} entries */
 export function toExport(entries) {
@@ -157,14 +165,13 @@ export function fromExport(content) {
   return rows.map((row, at) => {
     const { key, flags = 0, value = "" } = row ?? {};
     if (typeof key !== "string" || !key) throw new Error(`Entry ${at + 1} has no key.`);
-    if (typeof value !== "string" || !["number", "bigint"].includes(typeof flags))
-      throw new Error(`The entry ${key} has no value in base64, or no number as flags.`);
+    if (typeof value !== "string" || typeof flags === "string" || !/^\d+$/.test(String(flags)) || flags >= 2n ** 64n)
+      throw new Error(`The entry ${key} has no value in base64, or no number of 64 bits as flags.`);
     try {
-      atob(value);
+      return { key, flags, value: btoa(atob(value)) };
     } catch {
       throw new Error(`The value of ${key} is not base64.`);
     }
-    return { key, flags, value };
   });
 }
 
@@ -173,25 +180,39 @@ const OPERATIONS_MAX = 64;
 const BYTES_MAX = 300_000;
 
 /**
- * Writes entries in transactions, each only if the keys are as expected.
- * @param {(Exported & { index: number })[]} rows `index` is the expected ModifyIndex, 0 for a new key
- * @param {(done: number) => void} progress
+ * Writes entries in as few transactions as the limits allow, each only if its keys are as expected.
+ * @param {Write} write
+ * @param {Row[]} all
+ * @param {(text: string) => void} report
  */
-export async function putAll(rows, progress) {
+export async function putAll(write, all, report) {
+  // The largest first: if the server refuses its size, nothing is written yet.
+  const rows = all.toSorted((a, b) => b.value.length - a.value.length);
+  const sizeOf = (/** @type {Row} */ { key, value }) => 6 * key.length + value.length + 100;
   let done = 0;
   while (done < rows.length) {
-    let [end, size] = [done, 0];
-    while (end < rows.length && end - done < OPERATIONS_MAX && (end === done || size + rows[end].value.length < BYTES_MAX))
-      size += rows[end++].value.length;
+    let end = done + 1;
+    let size = sizeOf(rows[done]);
+    while (end < rows.length && end - done < OPERATIONS_MAX && (size += sizeOf(rows[end])) < BYTES_MAX) end++;
     const operations = rows.slice(done, end).map(({ key, flags, value, index }) => ({
       KV: { Verb: "cas", Key: key, Value: value, Flags: flags, Index: index },
     }));
     try {
-      await write("/v1/txn", encode(operations));
+      // In base64, a value of the maximum size does not fit into a transaction.
+      await (operations.length === 1 ? put(write, rows[done]) : write("/v1/txn", encode(operations)));
     } catch (error) {
-      if (error instanceof Refused && done) error.message = `${done} of ${rows.length} keys are written. ${error.message}`;
-      throw error;
+      throw explain(/** @type {Error} */ (error), rows[done].key, done ? `${done} of ${rows.length} keys are written. ` : "");
     }
-    progress((done = end));
+    done = end;
+    report(`${done} of ${rows.length} keys are written.`);
   }
+}
+
+/** @param {Error} error of a transaction, or of the write of one key @param {string} key @param {string} written */
+function explain(error, key, written) {
+  /** @type {{ What: string }[] | undefined} */
+  const faults = error.message.startsWith("{") ? JSON.parse(error.message).Errors : undefined;
+  const message = written + (faults ? faults[0].What : `${key}: ${error.message}`);
+  // A plain conflict would be shown as "nothing was written".
+  return error instanceof Refused && !(written && error.status === 409) ? new Refused(error.status, message) : new Error(message);
 }

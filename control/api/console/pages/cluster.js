@@ -25,7 +25,7 @@ export default function Cluster() {
 function SaveSnapshot() {
   const run = async () =>
     download(`callboard-${new Date().toISOString().slice(0, 10)}.snap`, await (await send("GET", "/v1/snapshot")).blob());
-  return html`<${Action} label="Save a snapshot" title="Save a snapshot" confirm="Download" run=${run}>
+  return html`<${Action} name="snapshot-save" label="Save a snapshot" title="Save a snapshot" confirm="Download" run=${run}>
     <p>Downloads the whole registry, with all keys and tokens: keep the file secret. <code>callboard snapshot restore</code> brings it back.</p>
   <//>`;
 }

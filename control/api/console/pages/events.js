@@ -1,13 +1,13 @@
 // @ts-check
 // What happens now: the change log, and user events with a form to fire one.
 
-import { url, write } from "../lib/api.js";
+import { url } from "../lib/api.js";
 import { count, time } from "../lib/format.js";
-import { bytes, page, text } from "../lib/kv.js";
+import { bytes, keyPage, text } from "../lib/kv.js";
 import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
-import { html, useState } from "../lib/ui.js";
-import { Action } from "../parts/action.js";
+import { html } from "../lib/ui.js";
+import { Action, Input } from "../parts/action.js";
 import { Icon } from "../parts/icon.js";
 import { Code, Empty, Filter, Heading, IfReadable, Show, Tabs } from "../parts/page.js";
 import { StatusBadge } from "../parts/status.js";
@@ -88,7 +88,7 @@ function words({ Kind, Action, Node, Service, ServiceID, CheckID, Name, Address,
     case "node":
       return html`<${Icon} name="nodes" /> Node ${node} ${Action}${Address && html` <span class="mono soft">${Address}</span>`}`;
     case "key":
-      return html`<${Icon} name="keys" /> Key <a href=${page(Key ?? "")}>${Key}</a> ${Action}`;
+      return html`<${Icon} name="keys" /> Key <a href=${keyPage(Key ?? "")}>${Key}</a> ${Action}`;
     case "leader":
       return html`<${Icon} name="cluster" /> ${Action === "elected" ? html`${node} leads the cluster` : html`${node} no longer leads; an election follows`}`;
     default:
@@ -131,24 +131,16 @@ function Fired() {
 const FIELDS = { name: "Name", payload: "Payload", node: "Only nodes", service: "Only nodes with the service", tag: "Only with the tag" };
 
 function Fire() {
-  const [event, setEvent] = useState({ name: "", payload: "", node: "", service: "", tag: "" });
-  const run = () => {
-    if (!event.name) throw new Error("The event needs a name.");
-    return write(url`/v1/event/fire/${event.name}?node=${event.node}&service=${event.service}&tag=${event.tag}`, event.payload);
+  const run = (/** @type {import("../lib/change.js").Step} */ { write, draft: { name, node, service, tag, payload } }) => {
+    if (!name) throw new Error("The event needs a name.");
+    return write(url`/v1/event/fire/${name}?node=${node}&service=${service}&tag=${tag}`, payload);
   };
-  return html`<${Action} label="Fire an event" title="Fire an event" confirm="Fire" run=${async () => run()} done="The event was fired">
-    <p>It reaches every node that fits, and starts what waits there for its name. It cannot be called back.</p>
-    ${Object.entries(FIELDS).map(
-      ([key, label]) => html`<label key=${key} class="field">
-        <span>${label}</span>
-        <input
-          value=${event[/** @type {keyof typeof event} */ (key)]}
-          autocomplete="off"
-          spellcheck=${false}
-          placeholder=${key === "name" ? "deploy" : key === "payload" ? "" : "All, or a regular expression"}
-          onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => setEvent({ ...event, [key]: currentTarget.value })}
-        />
-      </label>`,
-    )}
+  const fields = () => ({ name: "", payload: "", node: "", service: "", tag: "" });
+  const hint = (/** @type {string} */ field) => (field === "name" ? "deploy" : field === "payload" ? "" : "All, or a regular expression");
+  return html`<${Action} name="event-fire" label="Fire an event" title="Fire an event" confirm="Fire" fields=${fields} run=${run} done="The event was fired">
+    ${(
+      /** @type {import("../lib/change.js").Change} */ change,
+    ) => html`<p>It reaches every node that fits, and starts what waits there for its name. It cannot be called back.</p>
+      ${Object.entries(FIELDS).map(([field, label]) => html`<${Input} key=${field} change=${change} field=${field} label=${label} placeholder=${hint(field)} />`)}`}
   <//>`;
 }

@@ -1,23 +1,26 @@
 // @ts-check
 // A node: its instances, its checks, and what it is.
 
-import { url, write } from "../lib/api.js";
+import { find, url } from "../lib/api.js";
 import { address, byName, count } from "../lib/format.js";
 import { self, useData } from "../lib/live.js";
 import { go, link } from "../lib/router.js";
-import { html, useState } from "../lib/ui.js";
-import { Action } from "../parts/action.js";
+import { html } from "../lib/ui.js";
+import { Action, Names } from "../parts/action.js";
 import { Checks } from "../parts/checks.js";
 import { Empty, Heading, IfReadable, Properties, Show, Tabs } from "../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../parts/status.js";
 import { Table } from "../parts/table.js";
-import { endMaintenance, startMaintenance } from "./instance/decisions.js";
+import { subjectAt } from "./instance/decisions.js";
+import { EndMaintenance, StartMaintenance } from "./instance/maintenance.js";
 import { nodeStatus } from "./nodes.js";
 
 /** @typedef {import("../parts/status.js").Check} Check */
 /** @typedef {{ ID: string, Service: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null, Meta?: Record<string, string> | null }} Instance */
 /** @typedef {import("./nodes.js").NodeRow & { ID: string, TaggedAddresses: Record<string, string> | null, Services: Instance[] }} Node */
 /** @typedef {Instance & { status: string, at: string, node: string }} Row */
+/** @typedef {import("../lib/change.js").Change} Change */
+/** @typedef {import("../lib/change.js").Step} Step */
 
 /** @type {import("../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
@@ -102,34 +105,56 @@ function Details({ node, tab }) {
 
 /** @param {{ node: Node }} props */
 function Actions({ node }) {
-  const [reason, setReason] = useState("");
-  const name = node.Node;
-  const hasAgent = node.Checks.some(({ CheckID }) => CheckID === "serfHealth");
-  const isUp = hasAgent && node.Checks.some(({ CheckID, Status }) => CheckID === "serfHealth" && Status === "passing");
+  const place = { node: node.Node, id: "" };
   const instances = count(node.Services.length, "instance");
-  const remove = async () => {
-    await write("/v1/catalog/deregister", { Node: name });
+  return html`${
+    node.Checks.some((check) => !check.ServiceID && isMaintenance(check))
+      ? html`<${EndMaintenance} place=${place}><p>Callers and DNS use its ${instances} again if their checks pass.</p><//>`
+      : html`<${StartMaintenance} place=${place}><p>Callers and DNS stop using all ${instances} on the node. They stay registered.</p><//>`
+  }
+    <${Remove} node=${node} />`;
+}
+
+/** @param {Node} node */
+const hasRunningAgent = ({ Checks }) => Checks.some(({ CheckID, Status }) => CheckID === "serfHealth" && Status === "passing");
+
+/** @param {{ node: Node }} props */
+function Remove({ node }) {
+  const name = node.Node;
+  const look = async () => {
+    const { host, index, filtered } = await subjectAt({ node: name, id: "" }).look();
+    const sessions = await find(url`/v1/session/node/${name}`);
+    const lost = [
+      ...host.Services.map(
+        (/** @type {Instance} */ { ID, Address, Port }) => `Instance ${ID} at ${address(Address || host.Address, Port)}`,
+      ),
+      ...host.Checks.map((/** @type {Check} */ { CheckID }) => `Check ${CheckID}`),
+      ...(sessions.value ?? []).map((/** @type {any} */ { Name, ID }) => `Session ${Name || ID}`),
+    ];
+    return { host, lost, isUp: hasRunningAgent(host), index: Math.max(index, sessions.index), filtered: filtered || sessions.filtered };
+  };
+  const run = async (/** @type {Step} */ { write, state }) => {
+    if (state.isUp) throw new Error("Its agent runs again.");
+    await write(`/v1/catalog/deregister?if-unchanged=${state.index}`, { Node: name });
     go(link`nodes`);
   };
-  return html`
-    ${
-      node.Checks.some((check) => !check.ServiceID && isMaintenance(check))
-        ? html`<${Action} label="End maintenance" title="End maintenance of ${name}?" run=${() => endMaintenance(name, "")} done="Maintenance has ended.">Callers and DNS use its ${instances} again if their checks pass.<//>`
-        : html`<${Action} label="Maintenance" confirm="Start maintenance" title="Take ${name} out of use?" run=${() => startMaintenance(name, "", reason)} done="${name} is in maintenance.">
-          <p>Callers and DNS stop using all ${instances} on the node. They stay registered.</p>
-          <label class="field"><span>Reason</span><input value=${reason} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setReason(event.currentTarget.value)} /></label>
-        <//>`
-    }
-    <${Action}
-      label="Remove"
-      confirm="Remove the node"
-      title="Remove ${name} from the catalog?"
-      danger
-      disabled=${isUp || name === self.value.node}
-      why="Its agent runs and would register it again. Stop the agent first"
-      run=${remove}
-      done="${name} is removed."
-    >
-      <p>The node leaves the catalog with ${instances} and ${count(node.Checks.length, "check")}. Sessions on it end, and their locks become free.</p>
-    <//>`;
+  return html`<${Action}
+    name="node-remove"
+    label="Remove"
+    confirm="Remove the node"
+    title="Remove ${name} from the catalog?"
+    danger
+    disabled=${hasRunningAgent(node) || name === self.value.node}
+    why="Its agent runs and would register it again. Stop the agent first"
+    look=${look}
+    about=${(/** @type {any} */ { lost, isUp }) => [...lost, isUp ? "Its agent runs" : ""].join("\n")}
+    run=${run}
+    done="${name} is removed."
+  >
+    ${(
+      /** @type {Change} */ { state: { host, lost, filtered } },
+    ) => html`<p>The node leaves the catalog with ${count(host.Services.length, "instance")} and ${count(host.Checks.length, "check")}. Sessions on it end, and their locks become free.</p>
+      <${Names} of=${lost} />
+      ${filtered && html`<p class="problem">It has more that this token may not read. That is removed too.</p>`}`}
+  <//>`;
 }

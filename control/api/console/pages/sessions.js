@@ -1,13 +1,13 @@
 // @ts-check
 // Sessions and the locks that they hold.
 
-import { url, write } from "../lib/api.js";
+import { find, Refused, url } from "../lib/api.js";
 import { byName, count } from "../lib/format.js";
-import { page } from "../lib/kv.js";
+import { keyPage } from "../lib/kv.js";
 import { useData } from "../lib/live.js";
 import { go, link, useQuery } from "../lib/router.js";
 import { html } from "../lib/ui.js";
-import { Action } from "../parts/action.js";
+import { Action, Names } from "../parts/action.js";
 import { Icon } from "../parts/icon.js";
 import { Code, Empty, Filter, Heading, IfReadable, Properties, Show } from "../parts/page.js";
 import { Table } from "../parts/table.js";
@@ -18,6 +18,9 @@ import { Table } from "../parts/table.js";
  *   ServiceChecks: { ID: string }[] | null, LockedKeys?: string[]
  * }} Session
  */
+
+/** @typedef {import("../lib/change.js").Change} Change */
+/** @typedef {import("../lib/change.js").Step} Step */
 
 /** Locks change with keys. @type {import("../lib/live.js").Topic[]} */
 const TOPICS = [["sessions"], ["kv"]];
@@ -44,7 +47,7 @@ function All() {
       key: "locks",
       label: "Locked keys",
       cell: (/** @type {Session} */ { LockedKeys = [] }) =>
-        LockedKeys.map((key) => html`<a key=${key} href=${page(key)}><${Icon} name="lock" /> ${key}</a> `),
+        LockedKeys.map((key) => html`<a key=${key} href=${keyPage(key)}><${Icon} name="lock" /> ${key}</a> `),
       order: (/** @type {Session} */ a, /** @type {Session} */ b) => (b.LockedKeys?.length ?? 0) - (a.LockedKeys?.length ?? 0),
     },
     {
@@ -122,7 +125,7 @@ function One({ id }) {
             <h2>Locked keys</h2>
             ${
               session.LockedKeys?.length
-                ? html`<ul>${session.LockedKeys.map((key) => html`<li key=${key}><a href=${page(key)}>${key}</a></li>`)}</ul>`
+                ? html`<ul>${session.LockedKeys.map((key) => html`<li key=${key}><a href=${keyPage(key)}>${key}</a></li>`)}</ul>`
                 : html`<p class="soft">None that may be read.</p>`
             }
           </section>
@@ -133,19 +136,26 @@ function One({ id }) {
 
 /** @param {{ session: Session }} props */
 function Destroy({ session }) {
-  const keys = session.LockedKeys ?? [];
-  const deletes = session.Behavior === "delete";
-  const run = async () => {
-    await write(url`/v1/session/destroy/${session.ID}`);
+  const look = async () => {
+    const { value, index, filtered } = await find(url`/v1/session/info/${session.ID}?locks`);
+    if (!value?.[0]) throw new Refused(404, "");
+    // Only Callboard lists the locks, and during a move it is Consul that has the sessions.
+    return { keys: value[0].LockedKeys ?? [], isComplete: !filtered && "LockedKeys" in value[0], index };
+  };
+  const run = async (/** @type {Step} */ { write, state }) => {
+    await write(url`/v1/session/destroy/${session.ID}?if-unchanged=${state.index}`);
     go(link`sessions`);
   };
-  return html`<${Action} label="Destroy" danger title=${`Destroy the session ${nameOf(session)}`} run=${run} done="The session was destroyed">
-    ${
-      keys.length
-        ? html`<p>${deletes ? `This deletes ${count(keys.length, "key")}:` : `This frees ${count(keys.length, "lock")}, which others can take after ${session.LockDelay / 1e9} s:`}</p>
-          <ul>${keys.map((key) => html`<li key=${key}><code>${key}</code></li>`)}</ul>`
-        : html`<p>It holds no lock.</p>`
-    }
-    <p>The program that owns it is not stopped, and may go on as if it had the lock.</p>
+  const deletes = session.Behavior === "delete";
+  const effect = (/** @type {number} */ number) =>
+    deletes
+      ? `This deletes ${count(number, "key")}:`
+      : `This frees ${count(number, "lock")}, which others can take after ${session.LockDelay / 1e9} s:`;
+  return html`<${Action} name="session-destroy" label="Destroy" danger title="Destroy the session ${nameOf(session)}" look=${look} about=${(/** @type {any} */ { index, ...shown }) => shown} run=${run} done="The session was destroyed">
+    ${(
+      /** @type {Change} */ { state: { keys, isComplete } },
+    ) => html`${keys.length ? html`<p>${effect(keys.length)}</p><${Names} of=${keys} />` : isComplete && html`<p>It holds no lock.</p>`}
+      ${!isComplete && html`<p class="problem">It may hold locks on keys that this token cannot read. ${deletes ? "Those keys are deleted" : "Those locks are freed"} too.</p>`}
+      <p>The program that owns it is not stopped, and may go on as if it had the lock.</p>`}
   <//>`;
 }

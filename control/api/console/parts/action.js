@@ -1,97 +1,126 @@
 // @ts-check
-// Actions: a button, a dialog that says what will happen, and the refusal of the server if there is one.
+// Actions: a button, and a dialog that shows what will change. The dialog belongs to the frame and keeps what it was opened
+// with, so live data can neither alter nor close it.
 
 import { readOnly, Refused } from "../lib/api.js";
-import { refresh } from "../lib/live.js";
-import { html, useEffect, useId, useLayoutEffect, useRef, useState } from "../lib/ui.js";
-import { mayDiscard, useUnsaved } from "../lib/unsaved.js";
+import { useChange } from "../lib/change.js";
+import { currentPath } from "../lib/router.js";
+import { html, signal, useEffect, useId, useLayoutEffect, useRef } from "../lib/ui.js";
+import { mayDiscard } from "../lib/unsaved.js";
+import { Diff } from "./diff.js";
 import { notify } from "./notice.js";
 import { SignIn } from "./sign-in.js";
 
+/** @typedef {import("../lib/change.js").Change} Change */
 /**
- * A button that opens a dialog.
- * @param {{
- *   label: string, title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, done?: string,
- *   confirm?: string, danger?: boolean, disabled?: boolean, why?: string, wide?: boolean, kind?: string, reset?: () => void
- * }} props
- * `children` say what will happen, and may have fields; `run` does it and may throw, and if it waits, it must stop when the
- * dialog is closed; `done` is shown afterwards;
- * `why` explains a disabled button; `confirm` is the word on the button of the dialog; `reset` is called as it opens
+ * @template T
+ * @typedef {T | ((change: Change) => T)} Given
  */
-export function Action({
-  label,
-  title,
-  children,
-  run,
-  done,
-  confirm = label,
-  danger = false,
-  disabled = false,
-  why,
-  wide = false,
-  kind = "",
-  reset,
-}) {
-  const [open, setOpen] = useState(false);
-  const off = readOnly.value || disabled;
-  const reason = readOnly.value ? "The console is in read-only mode" : disabled ? why : undefined;
-  const begin = () => {
-    reset?.();
-    setOpen(true);
-  };
-  return html`<button type="button" class="button ${kind}" disabled=${off} title=${reason} onClick=${begin}>${label}</button>
-    ${
-      open &&
-      html`<${Confirm} title=${title} confirm=${confirm} danger=${danger} wide=${wide} run=${run} done=${done} close=${() => setOpen(false)}>
-      ${children}
-    <//>`
-    }`;
-}
 
 /**
- * A dialog that confirms an action. It asks before it closes with unsaved input: any that was typed, unless `changed` tells.
- * @param {{ title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean, changed?: boolean }} props
+ * @typedef {object} Content
+ * @property {string} name identifies the dialog in the list of `tests/console/dialogs.mjs`
+ * @property {string} label
+ * @property {string} title
+ * @property {any} children say what will happen, and may have fields; a function gets the `Change`
+ * @property {import("../lib/change.js").Run} run
+ * @property {Given<string>} [confirm] the word on the button of the dialog; by default the label
+ * @property {Given<string>} [done] is shown afterwards
+ * @property {boolean} [danger]
+ * @property {boolean} [wide]
  */
-export function Confirm({ title, children, run, close, done, confirm, danger = false, wide = false, changed }) {
-  const [busy, setBusy] = useState(false);
-  const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
-  const [closed] = useState(() => new AbortController());
-  useEffect(() => () => closed.abort(), []);
-  const [typed, setTyped] = useState(false);
-  const isUnsaved = (changed ?? typed) && !busy;
-  useUnsaved(isUnsaved);
-  const cancel = () => mayDiscard(isUnsaved) && close();
+/** @typedef {Content & import("../lib/change.js").Subject} Props */
+
+/** The open dialogs; one may open another. */
+const opened = signal(/** @type {Props[]} */ ([]));
+
+/** Closes a dialog and those above it; by default all. @param {number} from */
+export const closeDialogs = (from = 0) => void (opened.value = opened.peek().slice(0, from));
+
+/** @param {Props} props */
+export const openDialog = (props) => void (opened.value = [...opened.peek(), props]);
+
+/**
+ * A button that opens a dialog.
+ * @param {Props & { disabled?: boolean, why?: string, kind?: string }} props `why` explains a disabled button
+ */
+export function Action({ disabled = false, why, kind = "", ...props }) {
+  const reason = readOnly.value ? "The console is in read-only mode" : disabled ? why : undefined;
+  return html`<button type="button" class="button ${kind}" disabled=${readOnly.value || disabled} title=${reason} onClick=${() => openDialog(props)}>${props.label}</button>`;
+}
+
+export function Dialogs() {
+  useLayoutEffect(() => closeDialogs(), [currentPath.value]);
+  return opened.value.map((props, at) => html`<${Confirm} key=${at} props=${props} />`);
+}
+
+/** @param {{ props: Props }} props */
+function Confirm({ props }) {
+  const { name, title, children, run, label, confirm = label, done, danger, wide } = props;
+  const change = useChange(props);
+  const given = (/** @type {any} */ part) => (typeof part === "function" ? part(change) : part);
+  const close = () => opened.peek().includes(props) && closeDialogs(opened.peek().indexOf(props));
+  const cancel = () => mayDiscard(change.isEdited && !change.busy) && close();
+
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
-  // In a long dialog, the error would be out of sight.
-  useEffect(() => void (problem && form.current?.scrollIntoView(false)), [problem]);
+  const isRead = change.state !== undefined;
+  useLayoutEffect(
+    () => /** @type {HTMLElement | null | undefined} */ (form.current?.querySelector("input:enabled, select"))?.focus(),
+    [isRead],
+  );
+  // In a long dialog, these would be out of sight.
+  useEffect(() => void ((change.problem || change.conflict) && form.current?.scrollIntoView(false)), [change.problem, !change.conflict]);
+
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
-    // A dialog may have another one inside.
-    event.stopPropagation();
-    if (busy) return;
-    setBusy(true);
-    setProblem(null);
-    try {
-      await run(closed.signal);
-      close();
-      refresh();
-      if (done) notify(done);
-    } catch (error) {
-      setProblem(/** @type {Error} */ (error));
-      setBusy(false);
-    }
+    if (!change.isReady || !(await change.attempt(run))) return;
+    close();
+    if (done) notify(given(done));
   };
   return html`<${Dialog} title=${title} close=${cancel} wide=${wide}>
-    <form ref=${form} onSubmit=${submit} onInput=${() => setTyped(true)}>
-      <div class="dialog-body">${children}</div>
-      ${problem && html`<${Problem} error=${problem} />`}
+    <form ref=${form} data-change=${name} onSubmit=${submit}>
+      <div class="dialog-body">${isRead ? given(children) : !change.problem && html`<p aria-busy="true">Reading …</p>`}</div>
+      <${Outcome} change=${change} />
       <div class="buttons">
         <button type="button" class="button" onClick=${cancel}>Cancel</button>
-        <button type="submit" class="button ${danger ? "danger" : "primary"}" disabled=${busy}>${busy ? "Working …" : confirm}</button>
+        <button type="submit" class="button ${danger ? "danger" : "primary"}" disabled=${!change.isReady}>${change.busy ? "Working …" : isRead ? given(confirm) : label}</button>
       </div>
     </form>
   <//>`;
 }
+
+/** How far a write is, or why it has not happened. @param {{ change: Change }} props */
+export function Outcome({ change: { progress, problem, conflict, isEdited } }) {
+  return html`${progress && html`<p role="status">${progress}</p>`}
+    ${problem && html`<${Problem} error=${problem} />`}
+    ${
+      conflict &&
+      html`<section class="conflict stack">
+      <div class="problem" role="alert">
+        <strong>It has changed since you opened it</strong>
+        <span>${!problem && "Nothing was written. "}${isEdited && "Your input stays, and is joined with this change where both fit."}</span>
+      </div>
+      <${Diff} before=${conflict.before} after=${conflict.after} names=${["When you opened it", "Now"]} />
+      <p><button type="button" class="button" onClick=${conflict.accept}>Go on from the present state</button></p>
+    </section>`
+    }`;
+}
+
+/**
+ * A field of a draft.
+ * @param {{ change: Change, field: string, label: string, children?: any }} props further ones are attributes; the children are a hint
+ */
+export function Input({ change, field, label, children, ...attributes }) {
+  const input = (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => change.set({ [field]: currentTarget.value });
+  return html`<label class="field">
+    <span>${label}</span>
+    <input value=${change.draft[field]} autocomplete="off" spellcheck=${false} ...${attributes} onInput=${input} />
+    ${children && html`<small>${children}</small>`}
+  </label>`;
+}
+
+/** All names that a change concerns. @param {{ of: string[] }} props */
+export const Names = ({ of }) => of.length > 0 && html`<pre class="output listed" tabindex="0">${of.join("\n")}</pre>`;
 
 /**
  * A modal dialog. Escape and a click outside close it.

@@ -1,24 +1,26 @@
 // @ts-check
 // The versions of a key or a config entry: who changed what and when, with rollback and purge.
 
-import { write } from "../lib/api.js";
+import { find, get } from "../lib/api.js";
 import { time } from "../lib/format.js";
 import { authorOf } from "../lib/history.js";
-import { bytes, hex, text } from "../lib/kv.js";
+import { comparable } from "../lib/kv.js";
 import { useData } from "../lib/live.js";
 import { link } from "../lib/router.js";
 import { html, useState } from "../lib/ui.js";
-import { Action, Dialog } from "./action.js";
+import { Action, Dialog, Names } from "./action.js";
 import { Diff } from "./diff.js";
 import { Show } from "./page.js";
 
 /** @typedef {import("../lib/history.js").Version} Version */
+/** @typedef {import("../lib/change.js").Change} Change */
+/** @typedef {import("../lib/change.js").Step} Step */
 /**
  * @typedef {object} Subject what has versions
  * @property {string} name
  * @property {string} path of its history
  * @property {import("../lib/live.js").Topic} topic
- * @property {number} index its ModifyIndex; 0 if it does not exist
+ * @property {string} source the path at which it is read
  * @property {(value: string) => string} [format] prepares a value for a comparison by line
  */
 
@@ -38,7 +40,7 @@ export function Versions({ title, subject }) {
   const versions = data.value ?? [];
   if (!versions.length && !data.error) return null;
   return html`<section class="card" aria-label=${title}>
-    <div class="card-head"><h2>${title}</h2>${versions.some(({ Current }) => !Current) && html`<${Purge} name=${subject.name} path=${subject.path} />`}</div>
+    <div class="card-head"><h2>${title}</h2>${versions.length > 1 && html`<${Purge} subject=${subject} />`}</div>
     ${data.error && html`<p class="soft">The versions cannot be read: ${data.error.message}</p>`}
     <ul class="versions">
       ${versions.map(
@@ -60,18 +62,40 @@ export function Versions({ title, subject }) {
   </section>`;
 }
 
-/** @param {{ name: string, path: string }} props */
-export function Purge({ name, path }) {
-  return html`<${Action} label="Purge" kind="small" danger title="Purge the history of ${name}" run=${() => write(path, undefined, "DELETE")} done="The old versions are purged.">
-    <p>This removes all old versions of ${name}, for example because one contains a secret. Current values stay, and so do snapshots that were saved earlier. It cannot be undone.</p>
+export const PURGED = "Current values stay, and so do snapshots that were saved earlier. It cannot be undone.";
+
+/** @param {Version} version */
+const line = ({ Action, Version, Change }) => `${Action === "delete" ? "Deletion" : "Version"} ${Version}${Change ? `: ${Change}` : ""}`;
+
+/** The versions, and the index that this datacenter has for the newest. @param {Subject} subject */
+const versionsOf = ({ source, path }) => ({
+  async look() {
+    // The index first: if a write comes between both reads, it is outdated, and the server refuses it.
+    const { value } = await find(source);
+    return { index: (value?.[0] ?? value)?.ModifyIndex ?? 0, versions: await get(path) };
+  },
+  about: (/** @type {any} */ { versions }) => versions.map(line).join("\n"),
+});
+
+/** @param {{ subject: Subject }} props */
+function Purge({ subject }) {
+  const run = async (/** @type {Step} */ { write, state }) => {
+    const named = state.versions.slice(1).map((/** @type {Version} */ { Version }) => `version=${Version}`);
+    if (named.length) await write(`${subject.path}?${named.join("&")}`, undefined, "DELETE");
+  };
+  return html`<${Action} name="history-purge" label="Purge" kind="small" danger title="Purge the history of ${subject.name}" ...${versionsOf(subject)} run=${run} done="The old versions are purged.">
+    ${(
+      /** @type {Change} */ { state },
+    ) => html`<p>This removes all old versions of ${subject.name}, for example because one contains a secret. ${PURGED}</p>
+      <${Names} of=${state.versions.slice(1).map(line)} />`}
   <//>`;
 }
 
 /** @param {{ subject: Subject, version: number }} props */
 function PurgeVersion({ subject, version }) {
-  const run = () => write(`${subject.path}?version=${version}`, undefined, "DELETE");
-  return html`<${Action} label="Erase" kind="small" danger title="Erase version ${version} of ${subject.name}" run=${run} done="The version is purged.">
-    <p>This purges only this version. Snapshots that were saved earlier keep it. It cannot be undone.</p>
+  const run = (/** @type {Step} */ { write }) => write(`${subject.path}?version=${version}`, undefined, "DELETE");
+  return html`<${Action} name="version-erase" label="Erase" kind="small" danger title="Erase version ${version} of ${subject.name}" ...${versionsOf(subject)} run=${run} done="The version is purged.">
+    <p>This purges only this version. ${PURGED}</p>
   <//>`;
 }
 
@@ -89,33 +113,35 @@ function Changes(props) {
 }
 
 /** @param {{ subject: Subject }} props */
-function UndoCreation({ subject: { name, path, index } }) {
-  return html`<${Action} label="Undo" kind="small" title="Undo the creation of ${name}" run=${() => write(`${path}?cas=${index}`)} done="It is deleted.">
-    <p>This deletes ${name}. The history keeps its value.</p>
+function UndoCreation({ subject }) {
+  const run = (/** @type {Step} */ { write, state }) => {
+    if (!state.versions[0]?.Creation) throw new Error("It has several versions now. Roll back to one of them, or delete it.");
+    return write(`${subject.path}?cas=${state.index}`);
+  };
+  return html`<${Action} name="creation-undo" label="Undo" kind="small" title="Undo the creation of ${subject.name}" ...${versionsOf(subject)} run=${run} done="It is deleted.">
+    <p>This deletes ${subject.name}. The history keeps its value.</p>
   <//>`;
 }
 
-/** Replaces only the value that was current when the dialog opened. @param {{ subject: Subject, version: Version, current?: Version }} props */
+/** @param {{ subject: Subject, version: Version, current?: Version }} props */
 function RollBack({ subject, version, current }) {
-  const [index, setIndex] = useState(0);
   const label = current ? "Roll back" : "Restore";
-  const run = () => write(`${subject.path}?version=${version.Version}&cas=${index}`);
-  return html`<${Action} label=${label} kind="small" wide title="${label} ${subject.name}" reset=${() => setIndex(subject.index)} run=${run} done="Version ${version.Version} is restored.">
-    <p>This writes the value of version ${version.Version} as a new version.</p>
-    <${Comparison} subject=${subject} before=${current} after=${version} />
+  const run = (/** @type {Step} */ { write, state }) => write(`${subject.path}?version=${version.Version}&cas=${state.index}`);
+  return html`<${Action} name="roll-back" label=${label} kind="small" wide title="${label} ${subject.name}" ...${versionsOf(subject)} run=${run} done="Version ${version.Version} is restored.">
+    ${(/** @type {Change} */ { state }) => html`<p>This writes the value of version ${version.Version} as a new version.</p>
+      <${Comparison} subject=${subject} before=${state.versions.find((/** @type {Version} */ { Current }) => Current)} after=${version} />`}
   <//>`;
 }
 
 /** @param {{ subject: Subject, before?: Version, after: Version }} props */
 function Comparison({ subject: { path, format = (value) => value }, before, after }) {
   const [old, now] = [before, after].map((version) => useData(version ? `${path}?version=${version.Version}` : null, []));
-  const content = (/** @type {Version | undefined} */ version) =>
-    version?.Value ? format(text(version.Value) ?? hex(bytes(version.Value), Infinity)) : "";
+  const [left, right] = comparable(old.value?.Value ?? "", now.value?.Value ?? "").map((value) => value && format(value));
   const names = [before, after].map((version) =>
     version?.Action === "set" ? `Version ${version.Version}${version.Current ? ", current" : ""}` : "No value",
   );
   return html`<${Show} data=${before && !old.value ? old : now} what="this version">
-    ${() => html`<${Diff} before=${content(old.value)} after=${content(now.value)} names=${names} />
-      ${before?.Action === after.Action && before.Flags !== after.Flags && html`<p>The flags differ.</p>`}`}
+    ${() => html`<${Diff} before=${left} after=${right} names=${names} />
+      ${before?.Action === after.Action && before.Flags !== after.Flags && html`<p>The flags change from ${before.Flags} to ${after.Flags}.</p>`}`}
   <//>`;
 }

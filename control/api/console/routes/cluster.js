@@ -2,7 +2,7 @@
 // The pages of keys, access control, and the cluster.
 
 import { get } from "../lib/api.js";
-import { below, nameOf, page } from "../lib/kv.js";
+import { below, keyPage, nameOf } from "../lib/kv.js";
 import { link } from "../lib/router.js";
 
 const access = {
@@ -60,11 +60,11 @@ export const routes = [
 /** @type {import("../shell/palette.js").Finder[]} */
 export const finders = [
   async (text) => {
-    const keys = /** @type {string[]} */ (await below("", "keys"));
+    const keys = /** @type {string[]} */ ((await below("", "keys")).rows);
     return keys
       .filter((key) => key.toLowerCase().includes(text))
       .slice(0, 50)
-      .map((key) => ({ kind: "Key", label: key, href: page(key) }));
+      .map((key) => ({ kind: "Key", label: key, href: keyPage(key) }));
   },
   async (text) => {
     /** @type {{ ID: string, Name: string, Node: string }[]} */

@@ -5,6 +5,7 @@ import { connection, self } from "../lib/live.js";
 import { addShortcuts } from "../lib/keys.js";
 import { currentDatacenter, currentPath, go, link, match } from "../lib/router.js";
 import { html, useEffect, useErrorBoundary, useState } from "../lib/ui.js";
+import { Dialogs } from "../parts/action.js";
 import { Icon } from "../parts/icon.js";
 import { Notices } from "../parts/notice.js";
 import { Empty } from "../parts/page.js";
@@ -85,6 +86,7 @@ export function App() {
     </main>
     ${dialog === "search" && html`<${Palette} close=${() => setDialog(null)} />`}
     ${dialog === "help" && html`<${Help} close=${() => setDialog(null)} />`}
+    <${Dialogs} />
     <${Notices} />
   `;
 }

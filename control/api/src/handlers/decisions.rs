@@ -8,7 +8,9 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName, ServiceName};
-use callboard_registry::{CheckRow, Command, DecisionCommand, DecisionRow, DecisionVerb, Outcome};
+use callboard_registry::{
+    CheckRow, ConditionalWrite, DecisionCommand, DecisionRow, DecisionVerb, Outcome, Premise,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -67,7 +69,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Take an instance or a node out of use",
         |call| Box::pin(maintain(call)),
     )
-    .with(&[SUBJECT, REASON, EXPIRY])
+    .with(&[SUBJECT, REASON, EXPIRY, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -76,7 +79,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Put it back into use; false if there was no such decision",
         |call| Box::pin(end(call, DecisionVerb::EndMaintenance)),
     )
-    .with(&[SUBJECT])
+    .with(&[SUBJECT, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -85,7 +89,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Set the weights of an instance",
         |call| Box::pin(weigh(call)),
     )
-    .with(&[INSTANCE, WEIGHTS, EXPIRY])
+    .with(&[INSTANCE, WEIGHTS, EXPIRY, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -94,7 +99,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Use its registered weights again; false if there was no such decision",
         |call| Box::pin(end(call, DecisionVerb::ResetWeights)),
     )
-    .with(&[INSTANCE])
+    .with(&[INSTANCE, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -233,7 +239,12 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
 }
 
 async fn write(call: &Call<'_>, command: DecisionCommand) -> Result<Response, Failure> {
-    let outcome = call.propose(Command::Decide(command)).await?;
+    let DecisionCommand { node, instance, .. } = &command;
+    let premise =
+        call.if_unchanged(|seen| Premise::Instance(node.clone(), instance.clone(), seen))?;
+    let outcome = call
+        .propose_if(premise, ConditionalWrite::Decide(command), None)
+        .await?;
     Ok(json(
         &(outcome == Outcome::ConditionMet(true)),
         call.pretty(),

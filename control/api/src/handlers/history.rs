@@ -15,7 +15,8 @@ use callboard_proto::api::query::Consistency;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use callboard_registry::{
-    Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version,
+    Command, ConditionalWrite, Content, KvCondition, KvVerb, Note, Outcome, Premise, Registry,
+    Subject, TxnOp, Version,
 };
 
 use super::version_shown::{shown, with_change, with_value};
@@ -24,7 +25,9 @@ use crate::guard::input::index;
 use crate::read::headers::stamp;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response, json};
-use crate::route::schema::{CAS, MODES, Parameter, Value, one_of, parameter, schema_of};
+use crate::route::schema::{
+    CAS, IF_UNCHANGED, MODES, Parameter, Value, one_of, parameter, schema_of,
+};
 use crate::route::{Bridged, Mark, Route, delete, get, put};
 
 const OF_KEYS: &str = "/v1/history/kv/";
@@ -75,7 +78,8 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(purge(call)),
     )
     .marked(Mark::Extension)
-    .with(&[TREE, VERSION])
+    .with(&[TREE, VERSION, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>()),
     get(
         "/v1/history/config/{entry}",
@@ -376,6 +380,12 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
         permitted(call, Level::Write)?
     };
 
+    let premise = call.if_unchanged(|seen| Premise::Tree(call.rest.into(), seen))?;
+    if premise.is_some() && !is_prefix {
+        let text = "if-unchanged needs recurse; name the versions of one key instead";
+        return Err(Failure::BadRequest(text.to_owned()));
+    }
+
     let versions = call
         .params
         .all("version")
@@ -410,7 +420,8 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
             ));
         }
     };
-    call.api.cluster.propose(Command::of_note(note)).await?;
+    call.propose_if(premise, ConditionalWrite::Note, Some(note))
+        .await?;
     Ok(json(&true, call.pretty()))
 }
 

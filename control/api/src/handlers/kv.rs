@@ -10,7 +10,9 @@ use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::kv::{KEY_MAX, KvEntry};
 use callboard_proto::text::{Text, clip};
-use callboard_registry::{Command, KvCondition, Outcome, Registry, Topic};
+use callboard_registry::{
+    Command, ConditionalWrite, KvCondition, Note, Outcome, Premise, Registry, Topic,
+};
 use http::HeaderValue;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use serde::{Serialize, Serializer};
@@ -43,7 +45,8 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(delete(call)),
     )
     .bridged(Bridged::Forwarded)
-    .with(&[CAS, RECURSE])
+    .with(&[CAS, RECURSE, IF_UNCHANGED])
+    .also(&["409"])
     .returns(schema_of::<bool>()),
 ];
 
@@ -329,18 +332,23 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
     exclusive(call, &["recurse", "cas"])?;
-    let command = if call.params.has("recurse") {
+    let premise = call.if_unchanged(|seen| Premise::Tree(call.rest.into(), seen))?;
+    if call.params.has("recurse") {
         call.access()?
             .permit_all_under(Resource::Key, call.rest, Level::Write)?;
-        Command::KvDeletePrefix {
-            prefix: call.rest.into(),
-        }
-    } else {
-        let key: Text = call.argument("Missing key name")?.into();
-        call.permit(Resource::Key, &key, Level::Write)?;
-        let cas = call.index_parameter("cas")?;
-        Command::KvDelete { key, cas }
-    };
+        let write = ConditionalWrite::KvDeletePrefix(call.rest.into());
+        let note = call.author()?.map(Note::Record);
+        return Ok(applied(call, call.propose_if(premise, write, note).await?));
+    }
+    if premise.is_some() {
+        let text = "if-unchanged needs recurse; the condition for one key is cas";
+        return Err(Failure::BadRequest(text.to_owned()));
+    }
+
+    let key: Text = call.argument("Missing key name")?.into();
+    call.permit(Resource::Key, &key, Level::Write)?;
+    let cas = call.index_parameter("cas")?;
+    let command = Command::KvDelete { key, cas };
     Ok(applied(call, call.propose_recorded(command).await?))
 }
 

@@ -58,6 +58,12 @@ const ID: &[Parameter] = &[parameter(
     Value::Number,
 )];
 
+const STATE: &[Parameter] = &[parameter(
+    "state",
+    "Write only if the last release is in this state, such as `running`; `none`: if there is none",
+    Value::Text,
+)];
+
 pub(crate) const ROUTES: &[Route] = &[
     get(
         "/v1/release/{service}",
@@ -76,7 +82,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Refused)
     .at_primary()
-    .with(&[ACTIONS, CHANGED, ID])
+    .with(&[ACTIONS, CHANGED, ID, STATE])
     .accepts(maybe::<ReleasePlan>())
     .returns(schema_of::<ReleaseReport>())
     .marked(Mark::Extension)
@@ -88,7 +94,7 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Refused)
     .at_primary()
-    .with(&[ID])
+    .with(&[ID, STATE])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .on(Host::Leader),
@@ -134,7 +140,7 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
     let id = call
         .api
         .releases
-        .act(&service, id, action)
+        .act(&service, id, call.params.get("state"), action)
         .await
         .map_err(|error| match error {
             Error::Invalid(_) => Failure::BadRequest(error.to_string()),

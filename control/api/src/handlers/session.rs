@@ -10,7 +10,7 @@ use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Topic};
+use callboard_registry::{Command, ConditionalWrite, Premise, Topic};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,6 +37,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Delete a session",
         |call| Box::pin(destroy(call)),
     )
+    .with(&[IF_UNCHANGED])
+    .also(&["409"])
     .bridged(Bridged::Forwarded)
     .returns(schema_of::<bool>()),
     put("/v1/session/renew/{session}", "Renew a session", |call| {
@@ -128,9 +130,8 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn destroy(call: &Call<'_>) -> Result<Response, Failure> {
     let id = session_id(call)?;
     permit(call, &id)?;
-    call.api
-        .cluster
-        .propose(Command::SessionDestroy { id })
+    let premise = call.if_unchanged(|seen| Premise::Locks(id.clone(), seen))?;
+    call.propose_if(premise, ConditionalWrite::SessionDestroy(id), None)
         .await?;
     Ok(json(&true, call.pretty()))
 }

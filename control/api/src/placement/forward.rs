@@ -6,11 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_cluster::Error;
 use callboard_cluster::links::{Body, LinkError, whole_body};
-use callboard_proto::Index;
-use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::TOKEN;
-use callboard_proto::api::query::{Consistency, escape};
-use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::api::query::Consistency;
 use futures_util::{StreamExt as _, stream};
 use http::header::{
     ACCEPT, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, USER_AGENT,
@@ -20,7 +17,7 @@ use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::guard::input::index;
+use crate::placement::home_index::with_index_of_home;
 use crate::request::call::{Call, GO_CLIENT};
 use crate::request::transfer;
 use crate::response::body::ResponseBody;
@@ -199,51 +196,6 @@ pub(super) fn without(target: &str, names: &[&str]) -> String {
             .collect::<Vec<_>>()
             .join("&")
     )
-}
-
-/// Returns `target` with the `?cas` of a config entry translated for the cluster that owns the
-/// entry, because each cluster has its own indexes. `read` fetches a path from that cluster. The
-/// result has the owner's index if the condition holds here and both entries are equal, and
-/// otherwise an index that never matches.
-pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, Failure>>>(
-    call: &mut Call<'_>,
-    target: &str,
-    read: impl FnOnce(String) -> F,
-) -> Result<String, Failure> {
-    const NEVER: Index = Index(u64::MAX);
-    let cas = call.params.filled("cas").map(|text| index("cas", text));
-    let seen = match cas.transpose()? {
-        // 0 means "does not exist" in every cluster.
-        None | Some(Index::ZERO) => return Ok(target.to_owned()),
-        Some(seen) => seen,
-    };
-    let with_cas = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
-
-    // A deletion names the entry in its path, and a write in its body.
-    let named = match call.rest.split_once('/') {
-        Some((kind, name)) => kind.parse().ok().map(|kind| (kind, name.to_owned())),
-        None => ConfigEntry::decode(&call.body(BODY_MAX).await?)
-            .ok()
-            .map(|entry| (entry.kind(), entry.name().to_owned())),
-    };
-    let local_row =
-        named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
-    let Some(local_row) = local_row.filter(|local_row| local_row.modified == seen) else {
-        return Ok(with_cas(NEVER));
-    };
-
-    let body = read(format!(
-        "/v1/config/{}/{}",
-        local_row.entry.kind(),
-        escape(local_row.entry.name())
-    ))
-    .await?;
-    let theirs = serde_json::from_slice::<ConfigShown>(&body).ok();
-    Ok(with_cas(
-        theirs
-            .filter(|theirs| theirs.entry == *local_row.entry)
-            .map_or(NEVER, |theirs| theirs.modify_index),
-    ))
 }
 
 /// Forwards a request, without retries: to the datacenter that `link` names, or else to the leader.

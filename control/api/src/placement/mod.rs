@@ -8,6 +8,7 @@ pub(crate) mod destination;
 pub(crate) mod forward;
 mod given_up;
 pub(crate) mod heartbeat;
+mod home_index;
 pub(crate) mod moving;
 pub(crate) mod server_read;
 pub(crate) mod translate;

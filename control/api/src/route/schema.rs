@@ -227,6 +227,20 @@ pub(crate) const CAS: &[Parameter] = &[parameter(
     Value::Number,
 )];
 
+/// The condition of a write to access control or to an intention.
+pub(crate) const ROW_CAS: &[Parameter] = &[parameter(
+    "cas",
+    "Callboard: write only if the object's ModifyIndex is equal to this; otherwise status 409",
+    Value::Number,
+)];
+
+/// The condition of a write that concerns several rows.
+pub(crate) const IF_UNCHANGED: &[Parameter] = &[parameter(
+    "if-unchanged",
+    "Callboard: write only if the subject has not changed after this index; otherwise status 409",
+    Value::Number,
+)];
+
 /// Selects healthy instances.
 pub(crate) const PASSING: &[Parameter] = &[
     parameter(

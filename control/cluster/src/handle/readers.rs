@@ -7,6 +7,15 @@ use crate::error::Error;
 use crate::handle::Cluster;
 
 impl Cluster {
+    /// Whether every node with the log can read a command, as far as this server knows.
+    #[must_use]
+    pub fn is_read_by_all(&self, command: &Command) -> bool {
+        let needed = commands_needed(std::slice::from_ref(command)).unwrap_or_default();
+        let status = self.status();
+        let mut receivers = status.voters.iter().chain(&status.learners);
+        self.is_server() && receivers.all(|peer| self.reads(peer.id) >= needed)
+    }
+
     /// On the leader, refuses commands that a node with the log cannot read.
     pub(crate) fn check_readers(&self, commands: &[Command]) -> Result<(), Error> {
         let Some(needed) = commands_needed(commands).filter(|_| self.is_leader()) else {

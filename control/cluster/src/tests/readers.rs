@@ -3,8 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use callboard_proto::NodeName;
-use callboard_registry::{AcmeCommand, Command, KvCondition, OLDEST_COMMANDS};
+use callboard_proto::{Index, NodeName};
+use callboard_registry::{
+    AcmeCommand, Command, Conditional, ConditionalWrite, KvCondition, NEWEST_COMMANDS,
+    OLDEST_COMMANDS, Premise,
+};
 
 use crate::{BootstrapMode, Cluster, ClusterOptions, Error, RpcHandlers};
 
@@ -111,5 +114,22 @@ async fn a_silent_member_reads_what_it_last_stated_also_after_a_restart() {
         let written = leader.propose(numbered_write()).await;
         assert_eq!(written.is_ok(), is_written, "{written:?}");
         leader.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_premise_goes_into_the_log_only_after_the_upgrade() {
+    let directory = tempfile::tempdir().unwrap();
+    let leader = start_leader(directory.path()).await;
+    let replica = start_replica(&leader).await;
+    let command = Command::If(Box::new(Conditional {
+        premise: Premise::Tree("a".into(), Index::ZERO),
+        write: ConditionalWrite::KvDeletePrefix("a".into()),
+    }));
+
+    for (reads, is_read) in [(OLDEST_COMMANDS, false), (NEWEST_COMMANDS, true)] {
+        state_reads(&replica, reads, directory.path()).await;
+        assert_eq!(leader.is_read_by_all(&command), is_read);
+        assert_eq!(leader.propose(command.clone()).await.is_ok(), is_read);
     }
 }

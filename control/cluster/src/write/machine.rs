@@ -113,6 +113,7 @@ fn may_take_long(command: &Command) -> bool {
         Command::DeregisterNode { .. }
         | Command::KvDeletePrefix { .. }
         | Command::Restore(_)
+        | Command::If(_)
         | Command::Txn(_)
         | Command::KeepAddresses(MeshWrite::Txn(_)) => true,
         Command::Register(_)

@@ -57,7 +57,7 @@ fn number(command: &Command) -> Option<u32> {
     match command.plain() {
         // The state is a checkpoint, which may have the newest format.
         Command::Restore(RestoreCommand::Begin { .. }) => Some(NEWEST_COMMANDS),
-        Command::Restore(RestoreCommand::FinishKeeping { .. }) => Some(9),
+        Command::Restore(RestoreCommand::FinishKeeping { .. }) | Command::If(_) => Some(9),
         Command::Acl(AclCommand::WithSecrets { .. })
         | Command::Decide(_)
         | Command::KeepAddresses(_)

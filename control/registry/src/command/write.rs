@@ -13,6 +13,7 @@ use super::acl::AclCommand;
 use super::acme::AcmeCommand;
 use super::autopilot::AutopilotCommand;
 use super::bridge::BridgeCommand;
+use super::conditional::Conditional;
 use super::connect::ConnectCommand;
 use super::coordinate::NodeCoordinate;
 use super::decision::{DecisionCommand, DecisionVerb};
@@ -148,6 +149,8 @@ pub enum Command {
     Bridge(BridgeCommand),
     /// Changes what edges share to get certificates.
     Acme(AcmeCommand),
+    /// Applies a write only if its premise holds.
+    If(Box<Conditional>),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
     /// must stay the last.
     #[serde(skip)]
@@ -240,6 +243,8 @@ impl Command {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            // It keeps the addresses when it is applied.
+            | Command::If(_)
             | Command::Noted(..) => false,
         }
     }
@@ -281,7 +286,8 @@ impl Command {
             | Command::Federate(_)
             | Command::Release(_)
             | Command::Bridge(_)
-            | Command::Acme(_)) => return other,
+            | Command::Acme(_)
+            | Command::If(_)) => return other,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::sessions::with_session;
 use super::*;
+use crate::{Conditional, ConditionalWrite, Premise};
 
 const DAY: u64 = 24 * 3600;
 
@@ -340,4 +341,50 @@ proptest! {
             prop_assert!(noted.versions(subject).is_sorted_by(|one, next| one.index < next.index));
         }
     }
+}
+
+#[test]
+fn a_false_premise_stops_the_write_and_its_note() {
+    let mut registry = Registry::default();
+    let if_unchanged = |seen, write| {
+        let premise = Premise::Tree("app/".into(), seen);
+        Command::If(Box::new(Conditional { premise, write }))
+    };
+    let deletion = |seen| {
+        at(
+            3,
+            if_unchanged(seen, ConditionalWrite::KvDeletePrefix("app/".into())),
+        )
+    };
+    let purge = |seen| {
+        if_unchanged(seen, ConditionalWrite::Note).with_note(Some(Note::Purge {
+            subject: Subject::Key("app/".into()),
+            is_prefix: true,
+        }))
+    };
+    let outcome =
+        |registry: &mut Registry, command| registry.apply(command, &mut ChangedTopics::default());
+
+    put(&mut registry, 1, "app/a", "1");
+    let outdated = registry.index();
+    put(&mut registry, 2, "app/a", "2");
+    let seen = registry.index();
+    put(&mut registry, 2, "other", "1");
+    assert_eq!(
+        outcome(&mut registry, deletion(outdated)),
+        Outcome::Conflict
+    );
+    assert_eq!(values(&registry, "app/a"), "1 2");
+    assert_eq!(
+        outcome(&mut registry, deletion(seen)),
+        Outcome::ConditionMet(true)
+    );
+    assert_eq!(values(&registry, "app/a"), "1 2 -");
+
+    // The deletion is a change too.
+    assert_eq!(outcome(&mut registry, purge(seen)), Outcome::Conflict);
+    assert_eq!(values(&registry, "app/a"), "1 2 -");
+    let seen = registry.index();
+    apply(&mut registry, purge(seen));
+    assert!(!values(&registry, "app/a").contains('2'));
 }

@@ -4,6 +4,7 @@
 import { Refused } from "../../lib/api.js";
 import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
+import { Diff } from "../../parts/diff.js";
 import { Code, Empty, Show } from "../../parts/page.js";
 
 /** @typedef {{ ID: string, Name: string }} Link */
@@ -61,3 +62,27 @@ export function Summary({ of }) {
   ];
   return all.length ? html`${all}` : html`<span class="soft">None</span>`;
 }
+
+/**
+ * A token or a role as lines to compare.
+ * @param {Grants & { Name?: string, Description?: string }} holder
+ */
+export function describe({ Name, Description, Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedPolicies }) {
+  const lines = [
+    Name && `Name: ${Name}`,
+    `Description: ${Description}`,
+    Policies?.map((one) => `Policy ${one.Name}`),
+    Roles?.map((one) => `Role ${one.Name}`),
+    ServiceIdentities?.map((one) => `Service ${one.ServiceName} ${one.Datacenters ?? ""}`),
+    NodeIdentities?.map((one) => `Node ${one.NodeName} ${one.Datacenter}`),
+    TemplatedPolicies?.map((one) => `${one.TemplateName} ${one.TemplateVariables?.name ?? ""}`),
+  ];
+  return lines.flat().filter(Boolean).join("\n");
+}
+
+/** What an edit of a token or a role changes. @param {{ change: import("../../lib/change.js").Change }} props */
+export const Edited = ({ change: { state, draft, isEdited } }) =>
+  state && isEdited && html`<${Diff} before=${describe(state)} after=${describe(draft)} names=${["In effect", "To be saved"]} />`;
+
+/** Names the tokens of a list. @param {{ Description: string, AccessorID: string }[]} tokens */
+export const tokenNames = (tokens) => tokens.map(({ Description, AccessorID }) => `Token ${Description || AccessorID}`);

@@ -1,17 +1,19 @@
 // @ts-check
 // Roles: rights that several tokens share.
 
-import { url, write } from "../../lib/api.js";
+import { get, url } from "../../lib/api.js";
 import { byName, count } from "../../lib/format.js";
 import { self, useData } from "../../lib/live.js";
 import { link, useQuery } from "../../lib/router.js";
-import { html, useState } from "../../lib/ui.js";
-import { Action } from "../../parts/action.js";
+import { html } from "../../lib/ui.js";
+import { Action, Input, Names } from "../../parts/action.js";
 import { Empty, Filter, Heading } from "../../parts/page.js";
-import { Guarded, Pages, Summary } from "./frame.js";
+import { describe, Edited, Guarded, Pages, Summary, tokenNames } from "./frame.js";
 import { GrantFields } from "./grants.js";
 
 /** @typedef {import("./frame.js").Grants & { ID: string, Name: string, Description: string, ModifyIndex?: number }} Role */
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
 
 /** @param {{ params: Record<string, string> }} props a role in the path stands alone */
 export default function Roles({ params: { id } }) {
@@ -55,34 +57,25 @@ export default function Roles({ params: { id } }) {
 
 /** @param {{ role: Role, label: string, kind: string }} props */
 function Write({ role, label, kind }) {
-  const [draft, setDraft] = useState(role);
-  const input =
-    (/** @type {string} */ field) =>
-    (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) =>
-      setDraft({ ...draft, [field]: currentTarget.value });
-  const run = async () => {
-    if (draft.ModifyIndex !== role.ModifyIndex)
-      throw new Error("Another client has changed this role since you opened it. Close this dialog, then edit again.");
-    await write(role.ID ? url`/v1/acl/role/${role.ID}` : "/v1/acl/role", draft);
-  };
-  return html`<${Action} label=${label} kind=${kind} title=${role.ID ? `Change the role ${role.Name}` : "New role"} confirm="Save" reset=${() => setDraft(role)} run=${run} done="The role was saved">
-    <label class="field"><span>Name</span><input value=${draft.Name} autocomplete="off" spellcheck=${false} onInput=${input("Name")} /></label>
-    <label class="field"><span>Description</span><input value=${draft.Description} autocomplete="off" onInput=${input("Description")} /></label>
-    <${GrantFields} value=${draft} change=${setDraft} datacenter=${self.value.datacenter} />
-    ${role.ID && html`<p class="soft">The new rights apply at once to every token with this role.</p>`}
+  const path = url`/v1/acl/role/${role.ID}`;
+  const subject = role.ID ? { look: () => get(path), about: describe } : {};
+  const run = (/** @type {Step} */ { write, state, draft }) => write(state ? `${path}?cas=${state.ModifyIndex}` : "/v1/acl/role", draft);
+  return html`<${Action} name="role-write" label=${label} kind=${kind} title=${role.ID ? `Change the role ${role.Name}` : "New role"} confirm="Save" ...${subject} fields=${(/** @type {Role | null} */ state) => state ?? role} run=${run} done="The role was saved">
+    ${(/** @type {Change} */ change) => html`<${Input} change=${change} field="Name" label="Name" />
+      <${Input} change=${change} field="Description" label="Description" />
+      <${GrantFields} value=${change.draft} change=${change.set} datacenter=${self.value.datacenter} />
+      <${Edited} change=${change} />
+      ${role.ID && html`<p class="soft">The new rights apply at once to every token with this role.</p>`}`}
   <//>`;
 }
 
 /** @param {{ role: Role }} props */
-function Remove({ role }) {
-  return html`<${Action} label="Delete" kind="small" danger title=${`Delete the role ${role.Name}`} run=${() => write(url`/v1/acl/role/${role.ID}`, undefined, "DELETE")} done="The role was deleted">
-    <${Users} role=${role} />
+function Remove({ role: { ID, Name } }) {
+  const path = url`/v1/acl/role/${ID}`;
+  const look = async () => ({ role: await get(path), users: tokenNames(await get(url`/v1/acl/tokens?role=${ID}`)) });
+  const about = (/** @type {any} */ { role, users }) => [describe(role), ...users].join("\n");
+  const run = (/** @type {Step} */ { write, state }) => write(`${path}?cas=${state.role.ModifyIndex}`, undefined, "DELETE");
+  return html`<${Action} name="role-delete" label="Delete" kind="small" danger title="Delete the role ${Name}" look=${look} about=${about} run=${run} done="The role was deleted">
+    ${(/** @type {Change} */ { state }) => html`<p>${count(state.users.length, "token")} with this role lose its rights at once. It cannot be undone.</p><${Names} of=${[about(state)]} />`}
   <//>`;
-}
-
-/** Who loses the rights. @param {{ role: Role }} props */
-function Users({ role }) {
-  const { value } = useData(url`/v1/acl/tokens?role=${role.ID}`, [["acl"]]);
-  if (!value) return html`<p aria-busy="true">Looking for tokens with this role …</p>`;
-  return html`<p>${count(value.length, "token")} with this role lose its rights at once. It cannot be undone.</p>`;
 }

@@ -1,15 +1,15 @@
 // @ts-check
 // Tokens: the list, and one with its rights.
 
-import { url, write } from "../../lib/api.js";
+import { get, url } from "../../lib/api.js";
 import { byName, count, time } from "../../lib/format.js";
 import { self, useData } from "../../lib/live.js";
 import { go, link, useQuery } from "../../lib/router.js";
 import { html, useEffect, useState } from "../../lib/ui.js";
-import { Action } from "../../parts/action.js";
+import { Action, Input, Names } from "../../parts/action.js";
 import { Code, Filter, Heading, Properties } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { Guarded, Pages, Summary } from "./frame.js";
+import { describe, Edited, Guarded, Pages, Summary } from "./frame.js";
 import { GrantFields } from "./grants.js";
 import { May } from "./may.js";
 
@@ -18,6 +18,9 @@ import { May } from "./may.js";
  *   AccessorID: string, SecretID: string, Description: string, Local: boolean, AuthMethod?: string, ExpirationTime?: string, CreateTime: string, ModifyIndex: number
  * }} Token
  */
+
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
 
 const ANONYMOUS = "00000000-0000-0000-0000-000000000002";
 
@@ -70,32 +73,22 @@ function All() {
     <//>`;
 }
 
-/** @param {{ draft: any, change: (draft: any) => void, isNew?: boolean }} props */
-function Fields({ draft, change, isNew = false }) {
-  const input =
-    (/** @type {string} */ field) =>
-    (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) =>
-      change({ ...draft, [field]: currentTarget.value });
-  return html`<label class="field"><span>Description</span><input value=${draft.Description} autocomplete="off" onInput=${input("Description")} /></label>
-    <${GrantFields} value=${draft} change=${change} roles datacenter=${self.value.datacenter} />
-    ${
-      isNew &&
-      html`<label class="field"><span>Expires after</span><input value=${draft.ExpirationTTL} placeholder="Never, or a time such as 12h" autocomplete="off" onInput=${input("ExpirationTTL")} /></label>`
-    }`;
+/** @param {{ change: Change }} props */
+function Fields({ change }) {
+  return html`<${Input} change=${change} field="Description" label="Description" />
+    <${GrantFields} value=${change.draft} change=${change.set} roles datacenter=${self.value.datacenter} />`;
 }
 
 function Create() {
-  const empty = { Description: "", ExpirationTTL: "" };
-  const [draft, setDraft] = useState(/** @type {any} */ (empty));
-  const run = async () => {
-    const { ExpirationTTL, ...token } = draft;
+  const run = async (/** @type {Step} */ { write, draft: { ExpirationTTL, ...token } }) => {
     const made = await write("/v1/acl/token", ExpirationTTL ? { ...token, ExpirationTTL } : token);
     created = made;
     go(link`acls/tokens/${made.AccessorID}`);
   };
-  return html`<${Action} label="New token" kind="primary" title="New token" confirm="Create" reset=${() => setDraft(empty)} run=${run} done="The token was created">
-    <${Fields} draft=${draft} change=${setDraft} isNew />
-    <p class="soft">The next page shows its secret, which programs send.</p>
+  return html`<${Action} name="token-create" label="New token" kind="primary" title="New token" confirm="Create" fields=${() => ({ Description: "", ExpirationTTL: "" })} run=${run} done="The token was created">
+    ${(/** @type {Change} */ change) => html`<${Fields} change=${change} />
+      <${Input} change=${change} field="ExpirationTTL" label="Expires after" placeholder="Never, or a time such as 12h" />
+      <p class="soft">The next page shows its secret, which programs send.</p>`}
   <//>`;
 }
 
@@ -148,27 +141,25 @@ function Secret({ secret }) {
 
 /** @param {{ token: Token }} props */
 function Edit({ token }) {
-  const [draft, setDraft] = useState(/** @type {any} */ (token));
-  const run = () => {
-    if (draft.ModifyIndex !== token.ModifyIndex)
-      throw new Error("Another client has changed this token since you opened it. Close this dialog, then edit again.");
-    // The server keeps the secret that it has.
-    const { SecretID, ...rest } = draft;
-    return write(url`/v1/acl/token/${token.AccessorID}`, rest);
-  };
-  return html`<${Action} label="Edit" title=${`Change ${nameOf(token)}`} confirm="Save" reset=${() => setDraft(token)} run=${run} done="Saved">
-    <${Fields} draft=${draft} change=${setDraft} />
-    <p class="soft">The new rights apply at once to every program that uses the token.</p>
+  const path = url`/v1/acl/token/${token.AccessorID}`;
+  // The server keeps the secret that it has.
+  const fields = (/** @type {Token} */ { SecretID, ...rest }) => rest;
+  const run = (/** @type {Step} */ { write, state, draft }) => write(`${path}?cas=${state.ModifyIndex}`, draft);
+  return html`<${Action} name="token-edit" label="Edit" title="Change ${nameOf(token)}" confirm="Save" look=${() => get(path)} about=${describe} fields=${fields} run=${run} done="Saved">
+    ${(/** @type {Change} */ change) => html`<${Fields} change=${change} />
+      <${Edited} change=${change} />
+      <p class="soft">The new rights apply at once to every program that uses the token.</p>`}
   <//>`;
 }
 
 /** @param {{ token: Token }} props */
 function Remove({ token }) {
-  const run = async () => {
-    await write(url`/v1/acl/token/${token.AccessorID}`, undefined, "DELETE");
+  const path = url`/v1/acl/token/${token.AccessorID}`;
+  const run = async (/** @type {Step} */ { write, state }) => {
+    await write(`${path}?cas=${state.ModifyIndex}`, undefined, "DELETE");
     go(link`acls/tokens`);
   };
-  return html`<${Action} label="Delete" danger title=${`Delete ${nameOf(token)}`} run=${run} done="The token was deleted">
-    <p>Every request with this token is refused from now on, also those of running programs. It cannot be undone.</p>
+  return html`<${Action} name="token-delete" label="Delete" danger title="Delete ${nameOf(token)}" look=${() => get(path)} about=${describe} run=${run} done="The token was deleted">
+    ${(/** @type {Change} */ { state }) => html`<p>Every request with this token is refused from now on, also those of running programs. It cannot be undone.</p><${Names} of=${[describe(state)]} />`}
   <//>`;
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // All nodes that gossip knows, servers and client agents.
 
-import { url, write } from "../../lib/api.js";
+import { get, url } from "../../lib/api.js";
 import { address, byName, count } from "../../lib/format.js";
 import { useData } from "../../lib/live.js";
 import { link, useQuery } from "../../lib/router.js";
@@ -12,6 +12,7 @@ import { StatusBadge } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 
 /** @typedef {{ Name: string, Addr: string, Port: number, Status: number, Tags: Record<string, string> }} Member */
+/** @typedef {import("../../lib/change.js").Step} Step */
 
 /** By number: the word, and the colour of a status that resembles it. */
 const STATUS = [
@@ -71,12 +72,22 @@ export function Members() {
 
 /** @param {{ member: Member }} props */
 function ForceLeave({ member }) {
+  const look = async () => {
+    const found = (await get("/v1/agent/members")).find((/** @type {Member} */ { Name }) => Name === member.Name);
+    return STATUS[found?.Status ?? 0][0];
+  };
+  const run = (/** @type {Step} */ { write, state }) => {
+    if (state !== STATUS[FAILED][0]) throw new Error(`Only a failed member can be removed, and the status of this one is: ${state}.`);
+    return write(url`/v1/agent/force-leave/${member.Name}`);
+  };
   return html`<${Action}
+    name="member-remove"
     label="Remove"
     kind="small"
     danger
     title=${`Remove ${member.Name}`}
-    run=${() => write(url`/v1/agent/force-leave/${member.Name}`)}
+    look=${look}
+    run=${run}
     done=${`${member.Name} was removed`}
   >
     <p>The member is down. Its node is deregistered now, with the services and checks on it, instead of after the time that the cluster waits.</p>

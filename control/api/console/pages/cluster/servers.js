@@ -1,7 +1,7 @@
 // @ts-check
 // The servers that hold the registry: who leads, who lags, and what may fail.
 
-import { Refused, url, write } from "../../lib/api.js";
+import { get, Refused, url } from "../../lib/api.js";
 import { byName, count, time } from "../../lib/format.js";
 import { useData } from "../../lib/live.js";
 import { usePolled } from "../../lib/poll.js";
@@ -84,7 +84,7 @@ function Overview({ health }) {
               <td>${server.Leader ? "" : contact(server.LastContact)}</td>
               <td class="mono">${server.Address}</td>
               <td class="wide">${time(server.StableSince)}</td>
-              <td><div class="actions"><${Transfer} server=${server} leader=${leader} /><${Remove} server=${server} voters=${voters} /></div></td>
+              <td><div class="actions"><${Transfer} server=${server} /><${Remove} server=${server} voters=${voters} /></div></td>
             </tr>`,
           )}
         </tbody>
@@ -112,40 +112,62 @@ function Snapshot() {
   return html`${value.Config.NodeName}: ${last === "0" ? `none yet; ${later} in the log` : `up to entry ${last}; ${later} in the log after it`}`;
 }
 
-/** @param {{ server: Server, leader?: Server }} props */
-function Transfer({ server, leader }) {
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
+
+/** The servers, as the dialogs show them. */
+const SERVERS = {
+  look: async () => fromState(await get("/v1/operator/autopilot/state")).Servers,
+  about: (/** @type {Server[]} */ servers) =>
+    servers.map((one) => `${one.Name}: ${one.Leader ? "leader" : one.Voter ? "voter" : "no voter"}, ${one.SerfStatus}`).join("\n"),
+};
+
+/** @param {{ server: Server }} props */
+function Transfer({ server }) {
   if (server.Leader || !server.Voter) return null;
-  const run = () => write(url`/v1/operator/raft/transfer-leader?id=${server.ID}`, undefined, "POST");
+  const run = (/** @type {Step} */ { write }) => write(url`/v1/operator/raft/transfer-leader?id=${server.ID}`, undefined, "POST");
   return html`<${Action}
+    name="server-lead"
     label="Make leader"
     kind="small"
     title=${`Make ${server.Name} the leader`}
+    ...${SERVERS}
     run=${run}
     done=${`${server.Name} takes over`}
     disabled=${!server.Healthy}
     why="The server is not healthy"
   >
-    <p>${leader?.Name ?? "The present leader"} hands over to ${server.Name} as soon as that has the whole log. Writes wait for a moment; none is lost.</p>
+    ${(/** @type {Change} */ { state }) => html`<p>${state.find((/** @type {Server} */ { Leader }) => Leader)?.Name ?? "The present leader"} hands over to ${server.Name} as soon as that has the whole log. Writes wait for a moment; none is lost.</p>`}
   <//>`;
 }
 
 /** @param {{ server: Server, voters: Server[] }} props */
 function Remove({ server, voters }) {
-  const left = voters.filter(({ ID }) => ID !== server.ID);
-  const up = left.filter(isUp).length;
-  const needed = majority(left.length);
-  const run = () => write(url`/v1/operator/raft/peer?id=${server.ID}`, undefined, "DELETE");
+  const run = (/** @type {Step} */ { write }) => write(url`/v1/operator/raft/peer?id=${server.ID}`, undefined, "DELETE");
   return html`<${Action}
+    name="server-remove"
     label="Remove"
     kind="small"
     danger
     title=${`Remove ${server.Name} from the servers`}
+    ...${SERVERS}
     run=${run}
     done=${`${server.Name} was removed`}
-    disabled=${!left.length}
+    disabled=${voters.every(({ ID }) => ID === server.ID)}
     why="It is the only voter"
   >
-    <p>
+    ${(/** @type {Change} */ { state }) => html`<${AfterRemoval} id=${server.ID} servers=${state} />`}
+  <//>`;
+}
+
+/** @param {{ id: string, servers: Server[] }} props */
+function AfterRemoval({ id, servers }) {
+  const server = servers.find(({ ID }) => ID === id);
+  if (!server) return html`<p>It is not among the servers any more.</p>`;
+  const left = servers.filter(({ ID, Voter }) => Voter && ID !== id);
+  const up = left.filter(isUp).length;
+  const needed = majority(left.length);
+  return html`<p>
       ${
         server.Voter
           ? `${count(left.length, "voter")} remain, of which ${needed} must be up. Now ${up} are, so ${up < needed ? "the cluster loses its majority and refuses all changes" : `${up > needed ? count(up - needed, "more server") : "no other server"} may fail`}.`
@@ -154,6 +176,5 @@ function Remove({ server, voters }) {
     </p>
     ${up < needed && server.Voter && html`<div class="problem"><strong>The cluster stops</strong><span>Start another server first.</span></div>`}
     ${server.Leader && html`<p>It is the leader: the others elect a new one first, and writes wait for a moment.</p>`}
-    ${isUp(server) && html`<p>It is running. Stop it first with <code>callboard leave</code>, or it may join again.</p>`}
-  <//>`;
+    ${isUp(server) && html`<p>It is running. Stop it first with <code>callboard leave</code>, or it may join again.</p>`}`;
 }

@@ -1,13 +1,13 @@
 // @ts-check
 // What an operator can do with an instance. Each dialog says what happens, which depends on who keeps the instance registered.
 
-import { html, useState } from "../../lib/ui.js";
+import { html } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code } from "../../parts/page.js";
 import { isHold, isMaintenance } from "../../parts/status.js";
-import { endMaintenance, startMaintenance } from "./decisions.js";
-import { deregister } from "./deregister.js";
+import { deregister, subjectAt } from "./decisions.js";
 import { Drain } from "./drain.js";
+import { EndMaintenance, StartMaintenance } from "./maintenance.js";
 import { Weight } from "./weight.js";
 
 /** @typedef {import("../service/service.js").Entry} Entry */
@@ -35,40 +35,23 @@ export function Actions({ entry, keeper }) {
   const checks = entry.Checks.filter((check) => !isHold(check));
   const inMaintenance = checks.some(({ CheckID }) => CheckID.startsWith("_service_maintenance:"));
   const ofNode = !inMaintenance && checks.some(isMaintenance);
+  const place = { node: entry.Node.Node, id: entry.Service.ID };
+  const remove = (/** @type {import("../../lib/change.js").Step} */ { write, state }) => deregister(write, place, state);
   return html`
     ${
       inMaintenance
-        ? html`<${Action} label="End maintenance" title="End maintenance of ${entry.Service.ID}?" run=${() => endMaintenance(entry.Node.Node, entry.Service.ID)} done="Maintenance has ended.">
+        ? html`<${EndMaintenance} place=${place}>
           <p>Callers and DNS use the instance again if its other checks pass.</p>
-          ${keeper.kind === "agent" && html`<p>Maintenance that <code>callboard maint</code> started on ${entry.Node.Node} comes back, and ends only there:</p><${Code} text=${`callboard maint -disable -service=${quote(entry.Service.ID)}`} />`}
+          ${keeper.kind === "agent" && html`<p>Maintenance that <code>callboard maint</code> started on ${place.node} comes back, and ends only there:</p><${Code} text=${`callboard maint -disable -service=${quote(place.id)}`} />`}
         <//>`
-        : html`<${Maintenance} entry=${entry} ofNode=${ofNode} />`
+        : html`<${StartMaintenance} place=${place} disabled=${ofNode}>
+          <p>Callers and DNS stop using the instance. It stays registered, and its checks go on. It stays out of use until you end the maintenance, also if it restarts.</p>
+        <//>`
     }
     <${Weight} entry=${entry} />
     <${Drain} entry=${entry} keeper=${keeper} />
-    <${Action} label="Deregister" confirm="Deregister" title="Deregister ${entry.Service.ID}?" danger run=${() => deregister(entry)} done="${entry.Service.ID} is deregistered.">
+    <${Action} name="instance-deregister" label="Deregister" title="Deregister ${place.id}?" danger ...${subjectAt(place)} run=${remove} done="${place.id} is deregistered.">
       <p>The instance and its checks leave the catalog at once. Calls in flight go on; to let callers leave first, drain it.</p>
       <${AfterRemoval} entry=${entry} keeper=${keeper} />
     <//>`;
-}
-
-/** @param {{ entry: Entry, ofNode: boolean }} props */
-function Maintenance({ entry, ofNode }) {
-  const [reason, setReason] = useState("");
-  return html`<${Action}
-    label="Maintenance"
-    confirm="Start maintenance"
-    title="Take ${entry.Service.ID} out of use?"
-    run=${() => startMaintenance(entry.Node.Node, entry.Service.ID, reason)}
-    done="${entry.Service.ID} is in maintenance."
-    disabled=${ofNode}
-    why="The whole node is in maintenance"
-  >
-    <p>Callers and DNS stop using the instance. It stays registered, and its checks go on. It stays out of use until you end the maintenance, also if it restarts.</p>
-    <label class="field">
-      <span>Reason</span>
-      <input value=${reason} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setReason(event.currentTarget.value)} />
-      <small>Shown to everyone who looks at the instance.</small>
-    </label>
-  <//>`;
 }

@@ -1,8 +1,8 @@
 // @ts-check
-// Maintenance as an operator's decision, which outlasts the registrations of an instance or a node.
+// Reads and writes what an operator decides about an instance or a node. Maintenance and weights outlast its registrations.
 
-import { remote, url, write } from "../../lib/api.js";
-import { isMaintenance } from "../../parts/status.js";
+import { find, get, Refused, remote, url } from "../../lib/api.js";
+import { isHold, isMaintenance } from "../../parts/status.js";
 
 /** The reason of the maintenance that a drain starts; the command line writes the same text. */
 export const DRAINED = "drained";
@@ -10,21 +10,55 @@ export const DRAINED = "drained";
 /** @param {import("../../parts/status.js").Check[]} checks */
 export const isDrained = (checks) => checks.some((check) => isMaintenance(check) && check.Notes === DRAINED);
 
+/** @typedef {{ node: string, id: string }} Place the id is empty for the node itself */
+/** @typedef {import("../../lib/change.js").Write} Write */
 /**
- * @param {string} node
- * @param {string} id of the instance; empty for the node itself
- * @param {string} reason
+ * @typedef {object} State
+ * @property {number} index
+ * @property {boolean} filtered
+ * @property {any} host the node with its instances and checks
+ * @property {any} instance
+ * @property {string | null} reason of the maintenance
+ * @property {{ Maintenance: string | null, Weight: number | null } | undefined} decision
  */
-export async function startMaintenance(node, id, reason) {
-  await write(url`/v1/decisions/maintenance/${node}?reason=${reason}` + (id && url`&instance=${id}`));
-}
 
-/** Consul's route ends a decision too, and also a maintenance that was started with it. @param {string} node @param {string} id */
-export async function endMaintenance(node, id) {
+/** An instance or a node as the subject of a dialog. @param {Place} place */
+export const subjectAt = ({ node, id }) => ({
+  /** @returns {Promise<State>} */
+  async look() {
+    const { value: host, index, filtered } = await find(url`/v1/internal/ui/node/${node}`);
+    const instance = host?.Services.find((/** @type {any} */ { ID }) => ID === id);
+    if (!host || (id && !instance)) throw new Refused(404, "");
+    const check = host.Checks.find((/** @type {any} */ one) => one.ServiceID === id && isMaintenance(one) && !isHold(one));
+    const decision = (await get("/v1/decisions")).find(
+      (/** @type {any} */ one) => one.Node.toLowerCase() === node.toLowerCase() && one.ServiceID === id && one.Registered,
+    );
+    return { index, filtered, host, instance, reason: check?.Notes ?? null, decision };
+  },
+  about: (/** @type {State} */ { instance, reason, decision }) => ({
+    Maintenance: reason,
+    "Weight of an operator": decision?.Weight ?? undefined,
+    ...instance,
+  }),
+});
+
+/** The path of a decision, with its condition. @param {"maintenance" | "weight"} kind @param {Place} place @param {State} state */
+export const decisionPath = (kind, { node, id }, { index }) =>
+  url`/v1/decisions/${kind}/${node}?if-unchanged=${index}` + (id && url`&instance=${id}`);
+
+/** @param {Write} write @param {Place} place @param {State} state @param {string} reason */
+export const startMaintenance = (write, place, state, reason) => write(decisionPath("maintenance", place, state) + url`&reason=${reason}`);
+
+/** Consul's route ends a decision too, and also a maintenance that was started with it. @param {Write} write @param {Place} place @param {State} state */
+export function endMaintenance(write, { node, id }, state) {
   // That route does not reach another datacenter.
-  if (remote.peek() && (await write(url`/v1/decisions/maintenance/${node}` + (id && url`?instance=${id}`), undefined, "DELETE"))) return;
-  await write(`${consulRoute(node, id)}&enable=false`);
+  if (remote.peek() && state.decision?.Maintenance) return write(decisionPath("maintenance", { node, id }, state), undefined, "DELETE");
+  const path = id ? url`/v1/agent/service/maintenance/${id}` : "/v1/agent/maintenance";
+  return write(path + url`?node=${node}&enable=false&if-unchanged=${state.index}`);
 }
 
-/** @param {string} node @param {string} id */
-const consulRoute = (node, id) => (id ? url`/v1/agent/service/maintenance/${id}?node=${node}` : url`/v1/agent/maintenance?node=${node}`);
+/** Removes an instance from the registry. @param {Write} write @param {Place} place @param {State} state */
+export function deregister(write, { node, id }, { index }) {
+  if (remote.peek()) return write(`/v1/catalog/deregister?if-unchanged=${index}`, { Node: node, ServiceID: id });
+  return write(url`/v1/agent/service/deregister/${id}?node=${node}&if-unchanged=${index}`);
+}

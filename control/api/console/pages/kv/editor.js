@@ -1,87 +1,44 @@
 // @ts-check
-// Writes a value: edit, look at the difference, save. Saves only over the value that was edited; a newer one leads to the
-// conflict screen.
+// Writes a value: edit, look at the difference, save.
 
 import { readOnly } from "../../lib/api.js";
-import { put, readKey, text } from "../../lib/kv.js";
-import { refresh } from "../../lib/live.js";
+import { useChange } from "../../lib/change.js";
+import { base64, comparable, describe, put, readKey, text, unescaped } from "../../lib/kv.js";
 import { check, FORMATS, guess } from "../../lib/syntax.js";
 import { html, useEffect, useId, useState } from "../../lib/ui.js";
-import { mayDiscard, useUnsaved } from "../../lib/unsaved.js";
-import { Problem } from "../../parts/action.js";
+import { mayDiscard } from "../../lib/unsaved.js";
+import { Input, Outcome } from "../../parts/action.js";
 import { Diff } from "../../parts/diff.js";
 import { Icon } from "../../parts/icon.js";
 import { notify } from "../../parts/notice.js";
 import { TextArea } from "../../parts/text-area.js";
-import { Conflict } from "./conflict.js";
-import { draftOf } from "./draft.js";
 
 /** @typedef {import("../../lib/kv.js").Entry} Entry */
 /** @typedef {import("../../lib/syntax.js").Format} Format */
-/** @typedef {import("./draft.js").Draft} Draft */
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
+
+/** The value has one character for each byte, so that two changes merge by line whatever it contains. @param {Entry | null} entry */
+const fields = (entry) => ({ value: atob(entry?.Value ?? ""), flags: String(entry?.Flags ?? 0) });
 
 /** @param {{ name: string, current: Entry | null, close: () => void }} props `current` is the value in the cluster, as it changes */
 export function Editor({ name, current, close }) {
-  /** The value that the draft is based on. */
-  const [base, setBase] = useState(current);
-  const [draft, setDraft] = useState(() => draftOf(current));
-  const [format, setFormat] = useState(() => guess(name, draftOf(current).value));
-  const [step, setStep] = useState(/** @type {"edit" | "compare"} */ ("edit"));
-  const [theirs, setTheirs] = useState(/** @type {Entry | null | undefined} */ (undefined));
-  const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
-  const [busy, setBusy] = useState(false);
-  const before = draftOf(base);
-  const isChanged = before.value !== draft.value || before.flags !== draft.flags;
-  useUnsaved(isChanged);
-  const cancel = () => mayDiscard() && close();
+  const change = useChange({ look: () => readKey(name), about: describe, fields });
+  const [compares, setCompares] = useState(false);
+  const { state: base, draft, conflict } = change;
+  if (base === undefined) return html`<${Outcome} change=${change} />`;
 
-  // The flags of the page may have lost precision.
-  useEffect(() => {
-    if (!current || Number.isSafeInteger(current.Flags)) return;
-    readKey(name).then((exact) => {
-      if (!exact) return;
-      setBase({ ...current, Flags: exact.Flags });
-      setDraft((now) => ({ ...now, flags: String(exact.Flags) }));
-    }, setProblem);
-  }, []);
-
-  const save = async () => {
-    setBusy(true);
-    setProblem(null);
-    try {
-      if (await put(name, draft.value, { flags: draft.flags, index: base?.ModifyIndex ?? 0 })) {
-        refresh();
-        notify(`Saved ${name}`);
-        close();
-        return;
-      }
-      setTheirs(await readKey(name));
-    } catch (error) {
-      setProblem(/** @type {Error} */ (error));
-    }
-    setBusy(false);
+  const save = (/** @type {Step} */ { write }) =>
+    put(write, { key: name, value: btoa(draft.value), flags: draft.flags, index: base?.ModifyIndex ?? 0 });
+  const submit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (!compares) return setCompares(true);
+    if (!(await change.attempt(save))) return;
+    notify(`Saved ${name}`);
+    close();
   };
-
-  if (theirs !== undefined) {
-    const resolve = (/** @type {Draft} */ next) => {
-      setBase(theirs);
-      setDraft(next);
-      setTheirs(undefined);
-      setStep("compare");
-    };
-    return html`<${Conflict} base=${draftOf(base)} mine=${draft} theirs=${theirs} resolve=${resolve} giveUp=${cancel} />`;
-  }
-  const isSame = base !== null && !isChanged;
-  const isBinary = base !== null && text(base.Value) === null;
-  const isOld = (current?.ModifyIndex ?? 0) !== (base?.ModifyIndex ?? 0);
-  return html`<form
-    class="card stack"
-    onSubmit=${(/** @type {Event} */ event) => {
-      event.preventDefault();
-      if (step === "edit") setStep("compare");
-      else save();
-    }}
-  >
+  const isOld = !conflict && !change.busy && (current ? current.ModifyIndex > (base?.ModifyIndex ?? 0) : base);
+  return html`<form class="card stack" data-change="key-edit" onSubmit=${submit}>
     ${
       isOld &&
       html`<div class="problem" role="alert">
@@ -89,55 +46,54 @@ export function Editor({ name, current, close }) {
       <span>Your text stays. When you save, both versions are shown.</span>
     </div>`
     }
-    ${
-      step === "edit"
-        ? html`<${Fields} draft=${draft} change=${setDraft} format=${format} setFormat=${setFormat} isBinary=${isBinary} />`
-        : html`<${Diff} before=${before.value} after=${draft.value} names=${[base ? "In the cluster" : "New key", "To be saved"]} />
-          ${before.flags !== draft.flags && html`<p>The flags change from ${before.flags} to ${draft.flags}.</p>`}`
-    }
-    ${problem && html`<${Problem} error=${problem} />`}
+    ${compares ? html`<${Comparison} change=${change} />` : html`<${Fields} name=${name} change=${change} />`}
+    <${Outcome} change=${change} />
     <footer class="actions">
       ${
-        step === "edit"
-          ? html`<button type="submit" class="button primary" disabled=${isSame || !/^\d{1,20}$/.test(draft.flags)}>Compare and save</button>`
-          : html`<button type="submit" class="button primary" disabled=${busy || readOnly.value} title=${readOnly.value ? "The console is in read-only mode" : undefined}>
-              ${busy ? "Saving …" : "Save"}
+        compares
+          ? html`<button type="submit" class="button primary" disabled=${!change.isReady || readOnly.value} title=${readOnly.value ? "The console is in read-only mode" : undefined}>
+              ${change.busy ? "Saving …" : "Save"}
             </button>
-            <button type="button" class="button" onClick=${() => setStep("edit")}>Go on editing</button>`
+            <button type="button" class="button" disabled=${conflict} onClick=${() => setCompares(false)}>Go on editing</button>`
+          : html`<button type="submit" class="button primary" disabled=${(base && !change.isEdited) || !/^\d{1,20}$/.test(draft.flags)}>Compare and save</button>`
       }
-      <button type="button" class="button" onClick=${cancel}>Cancel</button>
+      <button type="button" class="button" onClick=${() => mayDiscard() && close()}>Cancel</button>
     </footer>
   </form>`;
 }
 
-/**
- * @param {{ draft: Draft, change: (draft: Draft) => void, format: Format, setFormat: (format: Format) => void, isBinary: boolean }} props
- */
-function Fields({ draft, change, format, setFormat, isBinary }) {
+/** @param {{ change: Change }} props */
+function Comparison({ change: { state, draft } }) {
+  const [before, after] = comparable(state?.Value ?? "", btoa(draft.value));
+  const { flags } = fields(state);
+  return html`<${Diff} before=${before} after=${after} names=${[state ? "In the cluster" : "New key", "To be saved"]} />
+    ${flags !== draft.flags && html`<p>The flags change from ${flags} to ${draft.flags}.</p>`}`;
+}
+
+/** @param {{ name: string, change: Change }} props */
+function Fields({ name, change }) {
   const id = useId();
-  return html`${isBinary && html`<p class="note"><${Icon} name="warning" />The present value is binary. What you write replaces all of it.</p>`}
+  const [isEscaped] = useState(() => text(btoa(change.draft.value)) === null);
+  const [value, setValue] = useState(() => comparable(btoa(change.draft.value))[0]);
+  const [format, setFormat] = useState(() => (isEscaped ? "text" : guess(name, value)));
+  const edit = (/** @type {string} */ typed) => {
+    setValue(typed);
+    change.set({ value: atob(isEscaped ? unescaped(typed) : base64(typed)) });
+  };
+  return html`${isEscaped && html`<p class="note"><${Icon} name="warning" />This value is not plain text. Here ${"\\x1b"} stands for one byte, and ${"\\\\"} for a backslash.</p>`}
     <div class="field">
       <label for=${id}><strong>Value</strong></label>
-      <${TextArea} id=${id} aria-describedby="${id}-syntax" value=${draft.value} change=${(/** @type {string} */ value) => change({ ...draft, value })} />
-      <${Syntax} id="${id}-syntax" format=${format} value=${draft.value} />
+      <${TextArea} id=${id} aria-describedby="${id}-syntax" value=${value} change=${edit} />
+      <${Syntax} id="${id}-syntax" format=${format} value=${value} />
     </div>
     <div class="tools">
-      <label class="field inline">
+      <label class="field">
         <span>Format</span>
         <select value=${format} onChange=${(/** @type {{ currentTarget: HTMLSelectElement }} */ event) => setFormat(/** @type {Format} */ (event.currentTarget.value))}>
           ${Object.entries(FORMATS).map(([key, label]) => html`<option key=${key} value=${key} selected=${key === format}>${label}</option>`)}
         </select>
       </label>
-      <label class="field inline">
-        <span>Flags</span>
-        <input
-          inputmode="numeric"
-          pattern="[0-9]{1,20}"
-          title="A number for use by programs, 0 to 18446744073709551615"
-          value=${draft.flags}
-          onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => change({ ...draft, flags: event.currentTarget.value })}
-        />
-      </label>
+      <${Input} change=${change} field="flags" label="Flags" inputmode="numeric" pattern="[0-9]{1,20}" title="A number for use by programs, 0 to 18446744073709551615" />
     </div>`;
 }
 

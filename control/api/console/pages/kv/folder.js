@@ -1,13 +1,13 @@
 // @ts-check
 // The keys of a directory, the tree beside them, and a search below it.
 
-import { Refused, write } from "../../lib/api.js";
+import { Refused } from "../../lib/api.js";
 import { byName, count } from "../../lib/format.js";
-import { below, folderOf, nameOf, page, path, text } from "../../lib/kv.js";
+import { below, folderOf, keyPage, nameOf, page, path, utf8 } from "../../lib/kv.js";
 import { useData } from "../../lib/live.js";
 import { go, useQuery } from "../../lib/router.js";
 import { html, useEffect, useMemo, useState } from "../../lib/ui.js";
-import { Action, Dialog } from "../../parts/action.js";
+import { Action, Dialog, Names } from "../../parts/action.js";
 import { Icon } from "../../parts/icon.js";
 import { Code, Empty, Filter, Heading, IfReadable, Show } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
@@ -16,12 +16,15 @@ import { Export, Import } from "./transfer.js";
 import { Tree } from "./tree.js";
 import { Way } from "./way.js";
 
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
+
 /** @param {{ prefix: string }} props */
 export function Folder({ prefix }) {
   const [search, setSearch] = useQuery("q");
   return html`<${Heading} title=${prefix ? nameOf(prefix) : "Keys"} facts=${prefix && html`<${Way} name=${prefix} />`}>
       <${NewKey} prefix=${prefix} />
-      <${Import} />
+      <${Import} prefix=${prefix} />
       <${Export} prefix=${prefix} />
       ${prefix && html`<${DeleteFolder} prefix=${prefix} />`}
     <//>
@@ -42,23 +45,25 @@ const ORDER = (/** @type {string} */ a, /** @type {string} */ b) => Number(b.end
 function List({ prefix }) {
   const data = useData(`${path(prefix)}?keys&separator=/`, [["kv", prefix]]);
   const isEmpty = data.error instanceof Refused && data.error.status === 404;
-  const keys = useMemo(() => [...(data.value ?? [])].filter((key) => key !== prefix).sort(ORDER), [data.value, prefix]);
+  const keys = useMemo(() => [...(data.value ?? [])].sort(ORDER), [data.value]);
+  const show = (/** @type {string} */ key) =>
+    key === prefix ? `${key} (a key with the name of this directory)` : key.slice(prefix.length);
   if (isEmpty || (data.value && !keys.length)) return html`<${NoKeys} prefix=${prefix} />`;
-  return html`<${Show} data=${data} what="the keys">${() => html`<${KeyTable} keys=${keys} label=${`Keys in ${prefix || "the root"}`} show=${nameOf} />`}<//>`;
+  return html`<${Show} data=${data} what="the keys">${() => html`<${KeyTable} keys=${keys} label=${`Keys in ${prefix || "the root"}`} show=${show} isFolder=${(/** @type {string} */ key) => key.endsWith("/") && key !== prefix} />`}<//>`;
 }
 
-/** @param {{ keys: string[], label: string, show: (key: string) => string }} props */
-function KeyTable({ keys, label, show }) {
+/** @param {{ keys: string[], label: string, show: (key: string) => string, isFolder?: (key: string) => boolean }} props */
+function KeyTable({ keys, label, show, isFolder }) {
   const columns = [
     {
       key: "name",
       label: "Name",
       kind: /** @type {const} */ ("fill"),
-      cell: (/** @type {string} */ key) => html`<${Icon} name=${key.endsWith("/") ? "keys" : "key"} /> ${show(key)}`,
+      cell: (/** @type {string} */ key) => html`<${Icon} name=${isFolder?.(key) ? "keys" : "key"} /> ${show(key)}`,
       order: ORDER,
     },
   ];
-  return html`<${Table} label=${label} rows=${keys} columns=${columns} rowKey=${(/** @type {string} */ key) => key} href=${page} />`;
+  return html`<${Table} label=${label} rows=${keys} columns=${columns} rowKey=${(/** @type {string} */ key) => key} href=${(/** @type {string} */ key) => (isFolder?.(key) ? page(key) : keyPage(key))} />`;
 }
 
 /** @param {{ prefix: string }} props */
@@ -80,15 +85,15 @@ const FOUND_MAX = 5000;
  * @param {string} search
  */
 async function find(prefix, search) {
-  const names = /** @type {string[]} */ (await below(prefix, "keys"));
+  const names = /** @type {string[]} */ ((await below(prefix, "keys")).rows);
   const wanted = search.toLowerCase().match(/^value:\s*(.*)$/s)?.[1];
   if (wanted === undefined) {
     const found = names.filter((name) => name.slice(prefix.length).toLowerCase().includes(search.toLowerCase()));
     return { found: found.slice(0, FOUND_MAX), of: names.length, more: found.length > FOUND_MAX, refused: false };
   }
   if (names.length > VALUES_MAX) return { found: [], of: names.length, more: false, refused: true };
-  const entries = wanted ? await below(prefix, "recurse") : [];
-  const found = entries.filter(({ Value }) => text(Value)?.toLowerCase().includes(wanted)).map(({ Key }) => Key);
+  const entries = wanted ? (await below(prefix, "recurse")).rows : [];
+  const found = entries.filter(({ Value }) => utf8(Value)?.toLowerCase().includes(wanted)).map(({ Key }) => Key);
   return { found, of: names.length, more: false, refused: false };
 }
 
@@ -123,7 +128,7 @@ function Found({ prefix, search }) {
   if (!result.found.length)
     return html`<${IfReadable} what="keys" needs=${["key"]}><${Empty} icon="search" title="Nothing found">None of ${count(result.of, "key")} fits.<//><//>`;
   return html`<p class="soft" role="status">${count(result.found.length, "key")} of ${result.of.toLocaleString("en")}${result.more ? ", and more" : ""}</p>
-    <${KeyTable} keys=${result.found} label="Found keys" show=${(/** @type {string} */ key) => key.slice(prefix.length)} />`;
+    <${KeyTable} keys=${result.found} label="Found keys" show=${(/** @type {string} */ key) => key.slice(prefix.length) || key} />`;
 }
 
 /** @param {{ prefix: string }} props */
@@ -158,37 +163,19 @@ function NewKey({ prefix }) {
     }`;
 }
 
-/** The names that a deletion lists before it happens. */
-const NAMED_MAX = 12;
-
 /** @param {{ prefix: string }} props */
 function DeleteFolder({ prefix }) {
-  const [keys, setKeys] = useState(/** @type {string[] | null} */ (null));
-  const remove = async () => {
-    if (!keys) throw new Error("The keys are not counted yet.");
-    await write(`${path(prefix)}?recurse`, undefined, "DELETE");
+  const about = (/** @type {any} */ { rows }) =>
+    rows.map((/** @type {any} */ { Key, ModifyIndex }) => `${Key}  (index ${ModifyIndex})`).join("\n");
+  const remove = async (/** @type {Step} */ { write, state }) => {
+    await write(`${path(prefix)}?recurse&if-unchanged=${state.index}`, undefined, "DELETE");
     go(page(folderOf(prefix)));
   };
-  const confirm = keys ? `Delete ${count(keys.length, "key")}` : "Delete";
-  return html`<${Action} label="Delete" title=${`Delete the directory ${prefix}`} confirm=${confirm} danger run=${remove} done=${`Deleted ${prefix}`}>
-    <${Counted} prefix=${prefix} keys=${keys} found=${setKeys} />
+  const confirm = (/** @type {Change} */ { state }) => `Delete ${count(state.rows.length, "key")}`;
+  return html`<${Action} name="directory-delete" label="Delete" title="Delete the directory ${prefix}" confirm=${confirm} danger look=${() => below(prefix, "recurse")} about=${about} run=${remove} done="Deleted ${prefix}">
+    ${(/** @type {Change} */ { state: { rows } }) => html`<p>
+        This deletes <strong>${count(rows.length, "key")}</strong>: all that begin with <code>${prefix}</code>. They can be restored as far as the history has room for them; an export keeps a copy of all.
+      </p>
+      <${Names} of=${rows.map((/** @type {any} */ { Key }) => Key)} />`}
   <//>`;
-}
-
-/** @param {{ prefix: string, keys: string[] | null, found: (keys: string[] | null) => void }} props */
-function Counted({ prefix, keys, found }) {
-  const [problem, setProblem] = useState("");
-  useEffect(() => {
-    found(null);
-    below(prefix, "keys").then(found, (error) => setProblem(error.message));
-  }, [prefix]);
-  if (problem) return html`<p>The keys cannot be counted: ${problem}</p>`;
-  if (!keys) return html`<p aria-busy="true">Counting the keys …</p>`;
-  return html`<p>
-      This deletes <strong>${count(keys.length, "key")}</strong>: all that begin with <code>${prefix}</code>. They can be restored as far as the history has room for them; an export keeps a copy of all.
-    </p>
-    <ul>
-      ${keys.slice(0, NAMED_MAX).map((key) => html`<li key=${key}><code>${key}</code></li>`)}
-      ${keys.length > NAMED_MAX && html`<li class="soft">and ${count(keys.length - NAMED_MAX, "other")}</li>`}
-    </ul>`;
 }

@@ -1,16 +1,16 @@
 // @ts-check
 // One key: shown first, changed only after a button.
 
-import { Refused, url, write } from "../../lib/api.js";
+import { Refused, url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
 import { keyHistory } from "../../lib/history.js";
-import { bytes, folderOf, hex, nameOf, page, path, put, readKey, text } from "../../lib/kv.js";
+import { bytes, describe, escaped, folderOf, hex, keyPage, nameOf, page, path, put, readKey, text, utf8 } from "../../lib/kv.js";
 import { useData } from "../../lib/live.js";
 import { go, link, useQuery } from "../../lib/router.js";
 import { FORMATS, guess } from "../../lib/syntax.js";
 import { html, useMemo, useState } from "../../lib/ui.js";
 import { hasUnsaved } from "../../lib/unsaved.js";
-import { Action } from "../../parts/action.js";
+import { Action, Input } from "../../parts/action.js";
 import { Icon } from "../../parts/icon.js";
 import { Empty, Heading, Properties, Show } from "../../parts/page.js";
 import { Versions } from "../../parts/versions.js";
@@ -19,6 +19,8 @@ import { Tree } from "./tree.js";
 import { Way } from "./way.js";
 
 /** @typedef {import("../../lib/kv.js").Entry} Entry */
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
 
 /** @param {{ name: string }} props */
 export function Key({ name }) {
@@ -44,36 +46,33 @@ export function Key({ name }) {
     <//>
     <div class="with-tree"><${Tree} open=${name} /><div class="stack">
       ${content()}
-      ${!isEditing && (entry || isAbsent) && html`<${Versions} title="History" subject=${{ name, path: keyHistory(name), topic: ["kv", name], index: entry?.ModifyIndex ?? 0 }} />`}
+      ${!isEditing && (entry || isAbsent) && html`<${Versions} title="History" subject=${{ name, path: keyHistory(name), topic: ["kv", name], source: path(name) }} />`}
     </div></div>`;
 }
 
 /** @param {{ entry: Entry, edit: () => void }} props */
-function Actions({ entry, edit }) {
-  const [copy, setCopy] = useState(entry.Key);
-  const duplicate = async () => {
-    const now = await readKey(entry.Key);
-    if (!now) throw new Error("The key was deleted meanwhile.");
-    if (!(await put(copy, new Blob([bytes(now.Value)]), { flags: String(now.Flags), index: 0 })))
-      throw new Error(`${copy} exists already.`);
-    go(page(copy));
+function Actions({ entry: { Key }, edit }) {
+  const look = async () => (await readKey(Key)) ?? Promise.reject(new Refused(404, ""));
+  const duplicate = async (/** @type {Step} */ { write, state, draft: { key } }) => {
+    await put(write, { key, value: state.Value ?? "", flags: state.Flags, index: 0 }).catch((error) => {
+      throw error.status === 409 ? new Error(`${key} exists already.`) : error;
+    });
+    go(keyPage(key));
   };
-  const remove = async () => {
-    const done = await write(`${path(entry.Key)}${url`?cas=${entry.ModifyIndex}`}`, undefined, "DELETE");
-    if (!done) throw new Error("The key was changed meanwhile, and is kept. Look at the new value first.");
-    go(page(folderOf(entry.Key)));
+  const remove = async (/** @type {Step} */ { write, state }) => {
+    await write(`${path(Key)}?cas=${state.ModifyIndex}`, undefined, "DELETE");
+    go(page(folderOf(Key)));
   };
   return html`<button type="button" class="button primary" onClick=${edit}>Edit</button>
-    <${Action} label="Copy" title="Copy this key" confirm="Copy" reset=${() => setCopy(entry.Key)} run=${duplicate} done="Copied">
-      <label class="field">
-        <span>New key</span>
-        <input value=${copy} autocomplete="off" spellcheck=${false} onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setCopy(event.currentTarget.value)} />
-        <small>Gets the same value and flags. An existing key is not replaced.</small>
-      </label>
+    <${Action} name="key-copy" label="Copy" title="Copy this key" look=${look} about=${describe} fields=${() => ({ key: Key })} run=${duplicate} done="Copied">
+      ${(/** @type {Change} */ change) => html`<${Input} change=${change} field="key" label="New key" required>Gets the same value and flags. An existing key is not replaced.<//>`}
     <//>
-    <${Action} label="Delete" title=${`Delete ${entry.Key}`} danger run=${remove} done=${`Deleted ${entry.Key}`}>
-      <p>This deletes the key <code>${entry.Key}</code> and its value, unless it is changed meanwhile. It can be restored for as long as the history keeps its value.</p>
-      ${entry.Session && html`<p>A session holds its lock; the lock goes with the key.</p>`}
+    <${Action} name="key-delete" label="Delete" title="Delete ${Key}" danger look=${look} about=${describe} run=${remove} done="Deleted ${Key}">
+      ${(
+        /** @type {Change} */ { state },
+      ) => html`<p>This deletes the key <code>${Key}</code> with this value. It can be restored for as long as the history keeps its value.</p>
+        <pre class="output listed" tabindex="0">${describe(state)}</pre>
+        ${state.Session && html`<p>A session holds its lock; the lock goes with the key.</p>`}`}
     <//>`;
 }
 
@@ -82,9 +81,14 @@ const SHOWN_MAX = 200_000;
 
 /** @param {{ entry: Entry }} props */
 function View({ entry }) {
-  const content = useMemo(() => text(entry.Value), [entry.Value]);
+  const content = useMemo(() => text(entry.Value) ?? (utf8(entry.Value) && escaped(entry.Value)), [entry.Value]);
   const size = useMemo(() => bytes(entry.Value).length, [entry.Value]);
-  const format = content === null ? "Binary" : FORMATS[guess(entry.Key, content)];
+  const format =
+    content === null
+      ? "Binary"
+      : text(entry.Value) === null
+        ? "Text with control characters, shown as \\xHH"
+        : FORMATS[guess(entry.Key, content)];
   return html`<div class="stack">
     <section class="card" aria-label="Value">
       ${

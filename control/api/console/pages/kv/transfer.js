@@ -3,60 +3,72 @@
 
 import { download } from "../../lib/download.js";
 import { count } from "../../lib/format.js";
-import { base64, below, bytes, fromExport, putAll, toExport } from "../../lib/kv.js";
+import { below, comparable, folderOf, fromExport, putAll, toExport } from "../../lib/kv.js";
 import { html, useState } from "../../lib/ui.js";
-import { Action } from "../../parts/action.js";
+import { Action, Names, openDialog } from "../../parts/action.js";
+import { Diff } from "../../parts/diff.js";
 import { notify } from "../../parts/notice.js";
+
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
+/** @typedef {import("../../lib/kv.js").Entry} Entry */
+/** @typedef {import("../../lib/kv.js").Row & { old?: Entry }} Row */
 
 /** @param {{ prefix: string }} props */
 export function Export({ prefix }) {
   const [busy, setBusy] = useState(false);
-  const save = async () => {
+  const file = `keys${prefix ? `-${prefix.replace(/[^\w.-]+/g, "-").replace(/-$/, "")}` : ""}.json`;
+  const begin = async () => {
     setBusy(true);
     try {
-      const entries = await below(prefix, "recurse");
-      download(
-        `keys${prefix ? `-${prefix.replace(/[^\w.-]+/g, "-").replace(/-$/, "")}` : ""}.json`,
-        new Blob([toExport(entries)], { type: "application/json" }),
-      );
-      notify(`Exported ${count(entries.length, "key")}`);
+      const { rows, filtered } = await below(prefix, "recurse");
+      const keys = count(rows.length, "key");
+      const save = async () => {
+        download(file, new Blob([toExport(rows)], { type: "application/json" }));
+        notify(`Exported ${filtered ? `only the ${keys} that this token may read` : keys}`);
+      };
+      const children = html`<p>This token may not read all keys${prefix && ` in ${prefix}`}. The file has only ${keys}, so it is no complete copy.</p>`;
+      if (filtered) openDialog({ name: "keys-export", label: `Export ${keys}`, title: "Export a part of the keys", children, run: save });
+      else await save();
     } catch (error) {
       notify(`Nothing was exported: ${/** @type {Error} */ (error).message}`);
     }
     setBusy(false);
   };
-  return html`<button type="button" class="button" disabled=${busy} onClick=${save}>${busy ? "Reading …" : "Export"}</button>`;
+  return html`<button type="button" class="button" disabled=${busy} onClick=${begin}>${busy ? "Reading …" : "Export"}</button>`;
 }
 
-/** @typedef {{ key: string, flags: import("../../lib/kv.js").Flags, value: string, index: number }} Row */
-/** @typedef {{ added: Row[], changed: Row[], same: number }} Plan */
+/** The directories that contain all these keys, the root first. @param {string[]} keys */
+function directoriesOf(keys) {
+  let deepest = keys[0]?.replace(/[^/]*$/, "") ?? "";
+  while (!keys.every((key) => key.startsWith(deepest))) deepest = folderOf(deepest);
+  const all = [deepest];
+  while (all[0]) all.unshift(folderOf(all[0]));
+  return all;
+}
 
 /**
- * Compares a file with the cluster.
- * @param {string} content
- * @returns {Promise<Plan>}
+ * Compares a file with the cluster. Its keys move from one of their directories to that of the page.
+ * @param {string} prefix
+ * @param {{ content?: string, source?: string }} edits
  */
-async function plan(content) {
-  const rows = fromExport(content);
-  /** @type {Plan} */
-  const found = { added: [], changed: [], same: 0 };
-  if (!rows.length) return found;
+async function plan(prefix, { content, source }) {
+  if (content === undefined) return null;
+  const exported = fromExport(content);
+  const sources = directoriesOf(exported.map(({ key }) => key));
+  // Unless the reader chooses, the file is taken as the export of a directory as deep as this one.
+  const from = source ?? sources[Math.min(prefix.split("/").length, sources.length) - 1];
+  // As on the command line, the last entry for a key counts.
+  const wanted = new Map(exported.map((row) => [prefix + row.key.slice(from.length), row]));
+  if (wanted.has("")) throw new Error(`The key ${from} would have no name.`);
+
   // One read of what the keys have in common is cheaper than one for each.
-  const names = rows.map(({ key }) => key).sort();
-  const [first, last] = [names[0], names[names.length - 1]];
-  let common = 0;
-  while (common < first.length && first[common] === last[common]) common++;
-  const known = new Map(
-    (await below(first.slice(0, common).replace(/[\uD800-\uDBFF]$/, ""), "recurse")).map((entry) => [entry.Key, entry]),
-  );
-  for (const { key, flags, value } of rows) {
-    const entry = known.get(key);
-    const row = { key, flags, value: base64(bytes(value)), index: entry?.ModifyIndex ?? 0 };
-    if (!entry) found.added.push(row);
-    else if ((entry.Value ?? "") !== row.value || String(entry.Flags) !== String(flags)) found.changed.push(row);
-    else found.same++;
-  }
-  return found;
+  const found = wanted.size ? (await below(directoriesOf([...wanted.keys()]).at(-1) ?? "", "recurse")).rows : [];
+  const known = new Map(found.map((entry) => [entry.Key, entry]));
+  /** @type {Row[]} */
+  const all = [...wanted].map(([key, row]) => ({ ...row, key, old: known.get(key), index: known.get(key)?.ModifyIndex ?? 0 }));
+  const due = all.filter(({ old, value, flags }) => !old || (old.Value ?? "") !== value || String(old.Flags) !== String(flags));
+  return { sources, from, all, due };
 }
 
 /** Windows PowerShell saves redirected output as UTF-16 with a byte order mark. @param {File} file */
@@ -65,48 +77,70 @@ async function readText(file) {
   return new TextDecoder(data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8").decode(data);
 }
 
-export function Import() {
-  const [due, setDue] = useState(/** @type {Plan | null} */ (null));
-  const [problem, setProblem] = useState("");
-  const [done, setDone] = useState(0);
-  const reset = () => {
-    setDue(null);
-    setProblem("");
-    setDone(0);
+/** @param {{ prefix: string }} props */
+export function Import({ prefix }) {
+  const run = async (/** @type {Step} */ { write, state, report }) => {
+    if (!state?.due.length) throw new Error("There is nothing to write.");
+    await putAll(write, state.due, report);
   };
-  const choose = async (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget: { files } }) => {
-    reset();
-    try {
-      if (files?.[0]) setDue(await plan(await readText(files[0])));
-    } catch (error) {
-      setProblem(/** @type {Error} */ (error).message);
-    }
+  return html`<${Action}
+    name="keys-import"
+    label="Import"
+    title="Import keys${prefix && ` into ${prefix}`}"
+    wide
+    look=${(/** @type {any} */ edits) => plan(prefix, edits)}
+    chosen=${(/** @type {any} */ { content, source }) => [content, source]}
+    about=${(/** @type {any} */ state) => state?.all.map((/** @type {Row} */ { key, index }) => `${key}  (${index ? `index ${index}` : "new"})`).join("\n")}
+    confirm=${(/** @type {Change} */ { state }) => (state?.due.length ? `Write ${count(state.due.length, "key")}` : "Write")}
+    run=${run}
+    done="Imported"
+  >
+    ${(/** @type {Change} */ change) => html`<${Plan} prefix=${prefix} change=${change} />`}
+  <//>`;
+}
+
+/** @param {{ prefix: string, change: Change }} props */
+function Plan({ prefix, change: { state, set } }) {
+  const [fault, setFault] = useState("");
+  const choose = (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget: { files } }) => {
+    setFault("");
+    set({ content: undefined, source: undefined });
+    if (files?.[0])
+      readText(files[0]).then(
+        (content) => set({ content }),
+        (error) => setFault(error.message),
+      );
   };
-  const all = due ? [...due.changed, ...due.added] : [];
-  const run = async () => {
-    if (!all.length) throw new Error("There is nothing to write.");
-    await putAll(all, setDone);
-  };
-  return html`<${Action} label="Import" title="Import keys" confirm=${all.length ? `Write ${count(all.length, "key")}` : "Write"} reset=${reset} run=${run} done="Imported">
-    <label class="field">
+  /** @type {Row[]} */
+  const due = state?.due ?? [];
+  const added = due.filter(({ old }) => !old);
+  const replaced = due.filter(({ old }) => old);
+  return html`<label class="field">
       <span>File</span>
       <input type="file" accept=".json,application/json" onChange=${choose} />
       <small>In the format of <code>consul kv export</code>, as Export writes it. Keys that the file does not name stay.</small>
     </label>
-    ${problem && html`<div class="problem" role="alert">${problem}</div>`}
+    ${fault && html`<div class="problem" role="alert">${fault}</div>`}
     ${
-      due &&
-      html`<p role="status">
-        ${count(due.added.length, "key")} new, <strong>${count(due.changed.length, "key")} replaced</strong>, ${due.same} equal. A key that changes before it is written stops the import.
-      </p>
-      ${
-        due.changed.length > 0 &&
-        html`<ul>
-        ${due.changed.slice(0, 10).map(({ key }) => html`<li key=${key}><code>${key}</code></li>`)}
-        ${due.changed.length > 10 && html`<li class="soft">and ${count(due.changed.length - 10, "other")}</li>`}
-      </ul>`
-      }`
-    }
-    ${done > 0 && html`<progress max=${all.length} value=${done}>${done}</progress>`}
-  <//>`;
+      state &&
+      html`<label class="field">
+        <span>Directory of the file that becomes ${prefix || "the root"}</span>
+        <select value=${state.from} onChange=${(/** @type {{ currentTarget: HTMLSelectElement }} */ event) => set({ source: event.currentTarget.value })}>
+          ${state.sources.map((/** @type {string} */ source) => html`<option key=${source} value=${source}>${source || "its root"}</option>`)}
+        </select>
+      </label>
+      <p role="status">${count(added.length, "key")} new, <strong>${count(replaced.length, "key")} replaced</strong>, ${state.all.length - due.length} equal.</p>
+      <${Names} of=${added.map(({ key }) => key)} />
+      <div>${replaced.map((row) => html`<${Replaced} key=${row.key} row=${row} />`)}</div>`
+    }`;
+}
+
+/** @param {{ row: Row }} props */
+function Replaced({ row: { key, value, flags, old } }) {
+  const [isOpen, setOpen] = useState(false);
+  const [before, after] = isOpen ? comparable(old?.Value ?? "", value) : [];
+  return html`<details onToggle=${() => setOpen(true)}>
+    <summary>Replaces <code>${key}</code>${String(old?.Flags) !== String(flags) && `, and its flags ${old?.Flags} by ${flags}`}</summary>
+    ${isOpen && html`<${Diff} before=${before} after=${after} names=${["In the cluster", "In the file"]} />`}
+  </details>`;
 }

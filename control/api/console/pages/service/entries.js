@@ -1,7 +1,7 @@
 // @ts-check
-// Reads and writes the config entries of services.
+// Reads the config entries of services.
 
-import { url, write } from "../../lib/api.js";
+import { url } from "../../lib/api.js";
 import { useData } from "../../lib/live.js";
 
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
@@ -21,10 +21,3 @@ export function useEntry(kind, name) {
 
 /** @param {ConfigEntry} entry */
 export const withoutIndexes = ({ CreateIndex, ModifyIndex, Hash, ...rest }) => rest;
-
-/** Writes an entry if the stored one still has this index. @param {ConfigEntry} entry */
-export async function saveEntry(entry, index = 0) {
-  if (!(await write(url`/v1/config?cas=${index}`, withoutIndexes(entry)))) {
-    throw new Error("Another client has changed this rule since you opened it. Close this dialog to see the change, then edit again.");
-  }
-}

@@ -1,6 +1,7 @@
 // @ts-check
 // The versions of the config entries of a service.
 
+import { url } from "../../lib/api.js";
 import { configHistory } from "../../lib/history.js";
 import { html } from "../../lib/ui.js";
 import { Versions } from "../../parts/versions.js";
@@ -20,12 +21,12 @@ export function History({ name }) {
 
 /** @param {{ kind: string, name: string }} props */
 function EntryVersions({ kind, name }) {
-  const { data, entry } = useEntry(kind, name);
+  const { data } = useEntry(kind, name);
   const subject = {
     name: `${kind}/${name}`,
     path: configHistory(kind, name),
     topic: ["config", kind],
-    index: entry?.ModifyIndex ?? 0,
+    source: url`/v1/config/${kind}/${name}`,
     format,
   };
   return (data.value || data.error) && html`<${Versions} title=${ENTRY_TITLES[kind]} subject=${subject} />`;

@@ -1,7 +1,7 @@
 // @ts-check
 // What a rule needs before the server accepts it: one HTTP protocol for all its services, and the subsets that it names.
 
-import { html, useState } from "../../lib/ui.js";
+import { html } from "../../lib/ui.js";
 import { entryOf } from "./entries.js";
 import { Field, HTTP_PROTOCOLS, Protocol } from "./rule-forms.js";
 import { targetOf } from "./rules.js";
@@ -21,10 +21,10 @@ import { proposeFilter } from "./subsets.js";
  * The entries to write before a rule, and the fields that show and adjust them.
  * @param {ConfigEntry | null} rule
  * @param {Context} context
+ * @param {Pick<import("../../lib/change.js").Change, "draft"> & { set?: (values: object) => void }} change
  */
-export function usePrerequisites(rule, { name, all, defaults, protocolOf, instances }) {
-  const [chosen, choose] = useState("");
-  const [filters, setFilters] = useState(/** @type {Map<string, string>} */ (new Map()));
+export function prerequisites(rule, { name, all, defaults, protocolOf, instances }, { draft, set }) {
+  const chosen = draft.protocol;
   /** @type {import("./rules.js").Target[]} */
   const routed = [...(rule?.Splits ?? []), ...(rule?.Routes ?? []).map((/** @type {any} */ { Destination }) => Destination)].map(targetOf);
   const targets = [...routed, ...[rule?.Redirect, ...Object.values(rule?.Failover ?? {})].map(targetOf)];
@@ -39,7 +39,7 @@ export function usePrerequisites(rule, { name, all, defaults, protocolOf, instan
   let resolver = all["service-resolver"];
   const named = routed.filter(({ service, subset }) => subset && (service || name) === name).map(({ subset }) => String(subset));
   const subsets = [...new Set(named)].filter((subset) => !Object.hasOwn(resolver?.Subsets ?? {}, subset));
-  const filterOf = (/** @type {string} */ subset) => filters.get(subset) ?? proposeFilter(subset, instances);
+  const filterOf = (/** @type {string} */ subset) => draft[`filter of ${subset}`] ?? proposeFilter(subset, instances);
   if (subsets.length) {
     const added = Object.fromEntries(subsets.filter(filterOf).map((subset) => [subset, { Filter: filterOf(subset) }]));
     resolver = { Kind: "service-resolver", Name: name, ...resolver, Subsets: { ...resolver?.Subsets, ...added } };
@@ -52,12 +52,12 @@ export function usePrerequisites(rule, { name, all, defaults, protocolOf, instan
     <div class="form-row">
       ${subsets.map(
         (subset) => html`<div key=${subset} class="grow">
-          <${Field} label="Instances of ${subset}" required hint="Service.Meta.version == v2" value=${filterOf(subset)} change=${(/** @type {string} */ text) => setFilters(new Map(filters).set(subset, text))} />
+          <${Field} label="Instances of ${subset}" required hint="Service.Meta.version == v2" value=${filterOf(subset)} change=${(/** @type {string} */ text) => set?.({ [`filter of ${subset}`]: text })} />
         </div>`,
       )}
-      ${lacking.length > 0 && !given && html`<${Protocol} value=${protocol} choices=${HTTP_PROTOCOLS} change=${choose} />`}
+      ${lacking.length > 0 && !given && html`<${Protocol} value=${protocol} choices=${HTTP_PROTOCOLS} change=${(/** @type {string} */ protocol) => set?.({ protocol })} />`}
     </div>
     ${lacking.length > 0 && html`<p class="soft">The protocol of ${lacking.join(" and ")} changes from tcp to ${protocol}, which this rule needs. Do not save it for a service that speaks plain TCP.</p>`}
   </section>`;
-  return { entries, resolver, isChanged: chosen !== "" || filters.size > 0, fields: entries.length > 0 && fields };
+  return { entries, resolver, fields: entries.length > 0 && fields };
 }

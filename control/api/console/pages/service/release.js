@@ -1,7 +1,7 @@
 // @ts-check
 // The release of a service: its steps, the figures of both versions, its decisions, and the ways to end it.
 
-import { url, write } from "../../lib/api.js";
+import { get, url } from "../../lib/api.js";
 import { duration, time } from "../../lib/format.js";
 import { usePolled } from "../../lib/poll.js";
 import { html } from "../../lib/ui.js";
@@ -56,19 +56,12 @@ export function toneOf({ State, Percent }) {
 /** @param {{ release: Report }} props */
 export function Release({ release: { Service, Plan, Current, Earlier, Waiting, Clock, Old, New, Notes } }) {
   const { State, Label, Percent, Reason } = Current;
-  // With its id, so that a click cannot change a release that has begun since.
-  const path = url`/v1/release/${Service}?id=${String(Current.Release)}`;
-  const run = (/** @type {string} */ label) =>
-    label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}&${label.toLowerCase()}`);
   const decisions = [...Earlier.filter((one) => one.Release === Current.Release), Current];
   return html`<section class="card release" aria-label="Release">
     <div class="card-head">
       <${StatusBadge} status=${toneOf(Current)}>The release of ${Label} is ${stateOf(Current)}<//>
       <div class="actions">
-        ${ACTIONS.filter(({ from }) => from.includes(State)).map(
-          ({ label, effect }) =>
-            html`<${Action} key=${label} label=${label} kind="small" title="${label} the release of ${Label}" run=${() => run(label)}><p>${effect}</p><//>`,
-        )}
+        ${ACTIONS.filter(({ from }) => from.includes(State)).map((action) => html`<${Steer} key=${action.label} service=${Service} of=${Label} ...${action} />`)}
       </div>
     </div>
     <p class="reason">${Waiting ? `Waiting for ${Waiting}` : Reason}.</p>
@@ -86,6 +79,26 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, C
       ${Notes.map((note) => html`<p class="soft">${note}</p>`)}
     </details>
   </section>`;
+}
+
+/** The last release of a service as the subject of a dialog. A step of a running release is no conflict. @param {string} service */
+export const lastRelease = (service) => ({
+  look: async () => (await get(url`/v1/release/${service}`))[0] ?? null,
+  about: (/** @type {Report | null} */ last) => last && { Release: last.Current.Release, State: last.Current.State, Plan: last.Plan },
+});
+
+/** The condition that the last release is still this one, in this state. @param {Report | null} last */
+export const conditionOn = (last) => (last ? url`id=${last.Current.Release}&state=${last.Current.State}` : "state=none");
+
+/** @param {{ service: string, of: string, label: string, effect: string }} props */
+function Steer({ service, of, label, effect }) {
+  const run = (/** @type {import("../../lib/change.js").Step} */ { write, state }) => {
+    const path = url`/v1/release/${service}?` + conditionOn(state);
+    return label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}&${label.toLowerCase()}`);
+  };
+  return html`<${Action} name="release-steer" label=${label} kind="small" title="${label} the release of ${of}" ...${lastRelease(service)} run=${run}>
+    ${(/** @type {{ state: Report | null }} */ { state }) => html`${state && html`<p>The release of ${state.Current.Label} is ${stateOf(state.Current)}: ${state.Current.Reason}.</p>`}<p>${effect}</p>`}
+  <//>`;
 }
 
 /** @param {Clock} clock */

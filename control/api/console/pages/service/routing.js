@@ -2,10 +2,10 @@
 // The routing rules of a service in words, with an editor for each kind.
 
 import { link } from "../../lib/router.js";
-import { html, useState } from "../../lib/ui.js";
+import { html } from "../../lib/ui.js";
 import { Show } from "../../parts/page.js";
 import { entryOf, useEntry } from "./entries.js";
-import { EditButton, RuleEditor } from "./rule-editor.js";
+import { EditRule } from "./rule-editor.js";
 import { conditionOf, effectsOf, resolverRules, shares, targetName, targetOf } from "./rules.js";
 import { Shares } from "./shares.js";
 
@@ -18,7 +18,6 @@ export function Routing({ name, instances }) {
   const resolver = useEntry("service-resolver", name);
   const defaults = useEntry("service-defaults", name);
   const global = useEntry("proxy-defaults", "global");
-  const [edited, setEdited] = useState(/** @type {{ kind: string } | null} */ (null));
   const all = {
     "service-router": router.entry,
     "service-splitter": splitter.entry,
@@ -30,7 +29,7 @@ export function Routing({ name, instances }) {
   const protocolOf = (/** @type {string} */ service) =>
     entryOf(defaults.data.value, service)?.Protocol || global.entry?.Config?.protocol || "tcp";
   const edit = (/** @type {keyof typeof all} */ kind) =>
-    html`<${EditButton} label=${all[kind] ? "Edit" : "Add"} open=${() => setEdited({ kind })} />`;
+    html`<${EditRule} label=${all[kind] ? "Edit" : "Add"} kind=${kind} name=${name} instances=${instances} />`;
 
   return html`<div class="stack routing">
     <p class="soft">
@@ -72,7 +71,6 @@ export function Routing({ name, instances }) {
       <div class="card-head"><h2>Defaults</h2>${edit("service-defaults")}</div>
       <p>The protocol is <strong>${protocolOf(name)}</strong>${!defaults.entry?.Protocol && ", the default of the cluster"}.</p>
     </section>
-    ${edited && html`<${RuleEditor} ...${edited} context=${{ name, all, defaults: defaults.data.value, protocolOf, instances }} close=${() => setEdited(null)} />`}
   </div>`;
 }
 

@@ -1,16 +1,22 @@
 // @ts-check
 // Edits a routing rule: as a form or as JSON, with a preview. The server checks the rule while it is written.
 
-import { readOnly, token, url, write } from "../../lib/api.js";
+import { get, send, token, url } from "../../lib/api.js";
 import { html, useEffect, useErrorBoundary, useMemo, useState } from "../../lib/ui.js";
-import { Action, Confirm, Problem } from "../../parts/action.js";
+import { Action, closeDialogs, Names, Problem } from "../../parts/action.js";
+import { Diff } from "../../parts/diff.js";
 import { Icon } from "../../parts/icon.js";
-import { saveEntry, withoutIndexes } from "./entries.js";
-import { usePrerequisites } from "./prerequisites.js";
+import { entryOf, withoutIndexes } from "./entries.js";
+import { Overlaps } from "./overlap.js";
+import { prerequisites } from "./prerequisites.js";
 import { DefaultsForm, ResolverForm, RouterForm, SplitterForm } from "./rule-forms.js";
 import { conditionOf, ENTRY_TITLES, shares, targetName, targetOf } from "./rules.js";
 import { Shares } from "./shares.js";
+import { proposeNames } from "./subsets.js";
 
+/** @typedef {import("../../lib/change.js").Change} Change */
+/** @typedef {import("../../lib/change.js").Step} Step */
+/** @typedef {import("./prerequisites.js").Context} Context */
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
 /** @typedef {Record<string, ConfigEntry | null>} Entries by kind */
 
@@ -24,11 +30,6 @@ const KINDS = /** @type {Record<string, { form: any, first: object }>} */ ({
 /** No entry has this index, so a write on condition of it is checked and then not stored. */
 const NEVER = "18446744073709551615";
 
-/** @param {{ label: string, open: () => void }} props */
-export function EditButton({ label, open }) {
-  return html`<button type="button" class="button small" disabled=${readOnly.value} title=${readOnly.value ? "The console is in read-only mode" : undefined} onClick=${open}>${label}</button>`;
-}
-
 /** Parses an entry as far as the forms and the preview rely on its shape. @param {string} text @returns {ConfigEntry} */
 function parse(text) {
   const entry = JSON.parse(text.trim(), (_, value) => value ?? undefined);
@@ -41,71 +42,101 @@ function parse(text) {
   return entry;
 }
 
-/** @param {{ kind: string, context: import("./prerequisites.js").Context, close: () => void }} props */
-export function RuleEditor({ kind, context, close }) {
-  const { name, all } = context;
+/** @param {ConfigEntry | null} entry */
+const asJson = (entry) => (entry ? JSON.stringify(withoutIndexes(entry), null, 2) : "");
+
+/** Reads all that the rules of a service depend on. @param {string} name @param {Context["instances"]} instances @returns {Promise<Context>} */
+async function readContext(name, instances) {
+  const kinds = Object.keys(KINDS);
+  const [global, ...lists] = await Promise.all(["proxy-defaults", ...kinds].map((kind) => get(url`/v1/config/${kind}`)));
+  const defaults = lists[kinds.indexOf("service-defaults")];
+  const protocolOf = (/** @type {string} */ service) =>
+    entryOf(defaults, service)?.Protocol || entryOf(global, "global")?.Config?.protocol || "tcp";
+  return { name, all: Object.fromEntries(kinds.map((kind, at) => [kind, entryOf(lists[at], name)])), defaults, protocolOf, instances };
+}
+
+/** @param {{ label: string, kind: string, name: string, instances: Context["instances"] }} props */
+export function EditRule({ label, kind, name, instances }) {
+  const save = async (/** @type {Step} */ step) => {
+    const rule = parse(step.draft.text);
+    if (rule.Kind !== kind || rule.Name !== (step.state.all[kind]?.Name ?? name))
+      throw new Error(`Kind must stay ${kind}, and Name ${name}.`);
+    const needed = prerequisites(rule, step.state, step).entries;
+    const objection = await validate(rule, needed.length > 0);
+    if (objection) throw objection;
+
+    /** @type {string[]} */
+    const saved = [];
+    for (const entry of [...needed, { ...rule, ModifyIndex: step.state.all[kind]?.ModifyIndex }]) {
+      await step.write(`/v1/config?cas=${entry.ModifyIndex ?? 0}`, withoutIndexes(entry)).catch((error) => {
+        throw saved.length ? new Error(`${error.message} (Already saved: ${saved.join(", ")}.)`) : error;
+      });
+      saved.push(`${entry.Kind}/${entry.Name}`);
+    }
+  };
+  return html`<${Action}
+    name="rule-edit"
+    label=${label}
+    kind="small"
+    wide
+    title="${ENTRY_TITLES[kind]} of ${name}"
+    confirm="Save"
+    look=${() => readContext(name, instances)}
+    about=${(/** @type {Context} */ { all }) => Object.values(all).map(asJson).filter(Boolean).join("\n")}
+    fields=${(/** @type {Context} */ { all }) => ({ text: asJson(all[kind] ?? { Kind: kind, Name: name, ...KINDS[kind].first }), protocol: "" })}
+    run=${save}
+    done="The rule is saved. Callers follow it now."
+  >
+    ${(/** @type {Change} */ change) => html`<${Editor} kind=${kind} change=${change} />`}
+  <//>`;
+}
+
+/** @param {{ kind: string, name: string }} props */
+function Remove({ kind, name }) {
+  const path = url`/v1/config/${kind}/${name}`;
+  const run = async (/** @type {Step} */ { write, state }) => {
+    await write(`${path}?cas=${state.ModifyIndex}`, undefined, "DELETE");
+    closeDialogs();
+  };
+  return html`<${Action} name="rule-remove" label="Remove the rule" title="Remove the rule?" danger look=${() => get(path)} about=${asJson} run=${run} done="The rule is removed.">
+    ${(/** @type {Change} */ { state }) => html`<p>Calls to ${name} continue as if this step were not there.</p><${Names} of=${[asJson(state)]} />`}
+  <//>`;
+}
+
+/** @param {{ kind: string, change: Change }} props */
+function Editor({ kind, change }) {
+  /** @type {Context} */
+  const { name, all, instances } = change.state;
+  const { text } = change.draft;
   const Form = KINDS[kind].form;
-  // The entry as it was when the dialog opened; a later change of another person is found by its index.
-  const [stored] = useState(all[kind]);
-  const [text, setText] = useState(() =>
-    JSON.stringify(stored ? withoutIndexes(stored) : { Kind: kind, Name: name, ...KINDS[kind].first }, null, 2),
-  );
-  const [initial] = useState(text);
-  const [asJson, setAsJson] = useState(false);
-  const parsed = useMemo(() => {
+  const [isJson, setJson] = useState(false);
+  const { rule, error } = useMemo(() => {
     try {
-      return { draft: parse(text), error: "" };
+      return { rule: parse(text), error: null };
     } catch (error) {
-      return { draft: null, error: /** @type {Error} */ (error).message };
+      return { rule: null, error };
     }
   }, [text]);
-  const { draft } = parsed;
-  const needed = usePrerequisites(draft, context);
-  const isIncomplete = needed.entries.length > 0;
-  const refusal = useValidation(draft, isIncomplete);
+  const needed = prerequisites(rule, change.state, change);
+  const refusal = useValidation(rule, needed.entries.length > 0);
 
-  const save = async () => {
-    if (!draft) throw new Error(parsed.error);
-    if (draft.Kind !== kind || draft.Name !== name) throw new Error(`Kind must stay ${kind}, and Name ${name}.`);
-    const objection = await validate(draft, isIncomplete);
-    if (objection) throw objection;
-    const saved = [];
-    try {
-      for (const entry of needed.entries) {
-        await saveEntry(entry, entry.ModifyIndex);
-        saved.push(`${entry.Kind}/${entry.Name}`);
-      }
-      await saveEntry(draft, stored?.ModifyIndex);
-    } catch (error) {
-      if (saved.length) /** @type {Error} */ (error).message += ` (Already saved: ${saved.join(", ")}.)`;
-      throw error;
-    }
-  };
-  const remove = async () => {
-    if (!(await write(url`/v1/config/${kind}/${name}?cas=${stored?.ModifyIndex ?? 0}`, undefined, "DELETE"))) {
-      throw new Error("Another client has changed this rule since you opened it.");
-    }
-    close();
-  };
-
-  return html`<${Confirm} title="${ENTRY_TITLES[kind]} of ${name}" changed=${text !== initial || needed.isChanged} confirm="Save" done="The rule is saved. Callers follow it now." run=${save} close=${close} wide>
-    <div class="tools">
+  return html`<div class="tools">
       <fieldset class="choice">
         <legend>Edit as</legend>
-        <label><input type="radio" name="mode" checked=${!asJson} disabled=${!draft} onChange=${() => setAsJson(false)} /><span>Form</span></label>
-        <label><input type="radio" name="mode" checked=${asJson} onChange=${() => setAsJson(true)} /><span>JSON</span></label>
+        <label><input type="radio" name="mode" checked=${!isJson} disabled=${!rule} onChange=${() => setJson(false)} /><span>Form</span></label>
+        <label><input type="radio" name="mode" checked=${isJson} onChange=${() => setJson(true)} /><span>JSON</span></label>
       </fieldset>
-      ${stored && html`<${Action} label="Remove the rule" title="Remove the rule?" danger run=${remove} done="The rule is removed.">Calls to ${name} continue as if this step were not there.<//>`}
+      ${all[kind] && html`<${Remove} kind=${kind} name=${name} />`}
     </div>
     ${
-      asJson || !draft
-        ? html`<label class="field"><span class="hidden">Entry as JSON</span><textarea rows="14" spellcheck=${false} value=${text} onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => setText(event.currentTarget.value)} /></label>`
-        : html`<${Form} entry=${draft} all=${all} change=${(/** @type {ConfigEntry} */ next) => setText(JSON.stringify(next, null, 2))} />`
+      isJson || !rule
+        ? html`<label class="field"><span class="hidden">Entry as JSON</span><textarea rows="14" spellcheck=${false} value=${text} onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => change.set({ text: event.currentTarget.value })} /></label>`
+        : html`<${Form} entry=${rule} all=${all} proposed=${proposeNames(instances)} change=${(/** @type {ConfigEntry} */ next) => change.set({ text: asJson(next) })} />`
     }
     ${needed.fields}
-    ${parsed.error ? html`<${Problem} error=${new Error(parsed.error)} />` : refusal && html`<${Problem} error=${refusal} />`}
-    ${draft && kind !== "service-defaults" && !refusal && html`<${Preview} kind=${kind} name=${name} all=${{ ...all, "service-resolver": needed.resolver, [kind]: draft }} />`}
-  <//>`;
+    ${(error || refusal) && html`<${Problem} error=${error ?? refusal} />`}
+    ${rule && kind !== "service-defaults" && !refusal && html`<${Preview} kind=${kind} name=${name} all=${{ ...all, "service-resolver": needed.resolver, [kind]: rule }} />`}
+    ${rule && all[kind] && change.isEdited && html`<${Diff} before=${asJson(all[kind])} after=${asJson(rule)} names=${["In effect", "To be saved"]} />`}`;
 }
 
 /**
@@ -115,7 +146,7 @@ export function RuleEditor({ kind, context, close }) {
  */
 async function validate(draft, isIncomplete) {
   try {
-    await write(`/v1/config?cas=${NEVER}`, draft);
+    await send("PUT", `/v1/config?cas=${NEVER}`, { body: draft });
   } catch (error) {
     if (!(isIncomplete && String(error).includes("discovery chain"))) return /** @type {Error} */ (error);
   }
@@ -162,7 +193,8 @@ function Effect({ kind, name, all }) {
     ${
       resolver?.Redirect?.Service
         ? html`<p><${Icon} name="more" /> All calls go to ${resolver.Redirect.Service}.</p>`
-        : html`<${Shares} name=${name} shares=${shares(name, all["service-splitter"], resolver)} resolver=${resolver} />`
+        : html`<${Shares} name=${name} shares=${shares(name, all["service-splitter"], resolver)} resolver=${resolver} />
+          <${Overlaps} name=${name} shares=${shares(name, all["service-splitter"], resolver)} resolver=${resolver} />`
     }
   </section>`;
 }

@@ -4,7 +4,7 @@
 import { html, useId, useState } from "../../lib/ui.js";
 
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
-/** @typedef {{ entry: ConfigEntry, all: Record<string, ConfigEntry | null>, change: (entry: ConfigEntry) => void }} FormProps */
+/** @typedef {{ entry: ConfigEntry, all: Record<string, ConfigEntry | null>, proposed: string[], change: (entry: ConfigEntry) => void }} FormProps */
 /** @typedef {{ currentTarget: HTMLInputElement | HTMLSelectElement }} Changed */
 
 /**
@@ -76,13 +76,16 @@ function Remove({ label, click }) {
   return html`<button type="button" class="button small" aria-label=${label} onClick=${click}>Remove</button>`;
 }
 
-/** The names of the subsets, as suggestions. @param {{ id: string, all: FormProps["all"] }} props */
-function SubsetNames({ id, all }) {
-  return html`<datalist id=${id}>${Object.keys(all["service-resolver"]?.Subsets ?? {}).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`;
+/** The subsets that exist, and those that would be saved with the rule. @param {FormProps["all"]} all @param {string[]} proposed */
+const subsetNames = (all, proposed) => [...new Set([...Object.keys(all["service-resolver"]?.Subsets ?? {}), ...proposed])];
+
+/** The names of the subsets, as suggestions. @param {{ id: string, all: FormProps["all"], proposed?: string[] }} props */
+function SubsetNames({ id, all, proposed = [] }) {
+  return html`<datalist id=${id}>${subsetNames(all, proposed).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`;
 }
 
 /** @param {FormProps} props */
-export function SplitterForm({ entry, all, change }) {
+export function SplitterForm({ entry, all, proposed, change }) {
   const id = useId();
   const splits = entry.Splits ?? [];
   const update = (/** @type {any[]} */ Splits) => change({ ...entry, Splits });
@@ -93,8 +96,19 @@ export function SplitterForm({ entry, all, change }) {
     if (changed.length === 2) changed[1 - at] = { ...changed[1 - at], Weight: Math.round((100 - Weight) * 100) / 100 };
     update(changed);
   };
+  // A subset takes the place of a target without one, which has its instances too.
+  const use = (/** @type {string} */ ServiceSubset) => {
+    const at = splits.findIndex((/** @type {any} */ split) => !split.Service && !split.ServiceSubset);
+    update(
+      at < 0 || all["service-resolver"]?.DefaultSubset
+        ? [...splits, { Weight: 0, ServiceSubset }]
+        : replace(splits, at, { ...splits[at], ServiceSubset }),
+    );
+  };
+  const unused = subsetNames(all, proposed).filter((name) => !splits.some((/** @type {any} */ split) => split.ServiceSubset === name));
   return html`<div class="form-rows">
-    <${SubsetNames} id=${id} all=${all} />
+    <${SubsetNames} id=${id} all=${all} proposed=${proposed} />
+    ${unused.length > 0 && html`<p>Subsets to split between: ${unused.slice(0, 12).map((name) => html`<button key=${name} type="button" class="button small" onClick=${() => use(name)}>Use ${name}</button> `)}</p>`}
     ${splits.map(
       (/** @type {any} */ split, /** @type {number} */ at) => html`<div key=${at} class="form-row">
         <${Field} label="Percent" type="number" step="0.01" value=${split.Weight} change=${(/** @type {string} */ text) => weigh(at, text)} />
@@ -137,12 +151,12 @@ export function ResolverForm({ entry, all, change }) {
 const PATHS = { PathPrefix: "begins with", PathExact: "is", PathRegex: "matches" };
 
 /** @param {FormProps} props */
-export function RouterForm({ entry, all, change }) {
+export function RouterForm({ entry, all, proposed, change }) {
   const id = useId();
   const routes = entry.Routes ?? [];
   const update = (/** @type {any[]} */ Routes) => change({ ...entry, Routes });
   return html`<div class="form-rows">
-    <${SubsetNames} id=${id} all=${all} />
+    <${SubsetNames} id=${id} all=${all} proposed=${proposed} />
     ${routes.map((/** @type {any} */ route, /** @type {number} */ at) => {
       const http = route.Match?.HTTP ?? {};
       const to = route.Destination ?? {};

@@ -85,7 +85,7 @@ export default function Service({ params: { name, tab } }) {
       up=${{ label: "Services", href: link`services` }}
       facts=${facts}
     >
-      ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
+      ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} />`}
     <//>
     ${release?.InRules && html`<${Release} release=${release} />`}
     ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Cause} problem=${problem} /><${Failures} problem=${problem} max=${5} /></section>`}

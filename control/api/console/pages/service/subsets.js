@@ -34,3 +34,12 @@ export function proposeFilter(name, instances) {
   const complement = all.find((subset) => `not-${subset.name}` === name);
   return all.find((subset) => subset.name === name)?.filter ?? (complement ? `not (${complement.filter})` : "");
 }
+
+/** The names of subsets that tell the instances apart: their versions, or else tags that only some have. @param {Entry[]} instances */
+export function proposeNames(instances) {
+  const versions = new Set(instances.flatMap(({ Service: { Meta } }) => Meta?.version || []));
+  if (versions.size) return [...new Set([...versions].map(label))];
+  const tags = instances.flatMap(({ Service: { Tags } }) => Tags ?? []);
+  const telling = tags.filter((tag) => !instances.every(({ Service: { Tags } }) => Tags?.includes(tag)));
+  return [...new Set(telling.flatMap((tag) => [label(tag), `not-${label(tag)}`]))];
+}

@@ -13,7 +13,7 @@ use callboard_proto::api::acl::{Policy, PolicyRequest, TemplateShown, TemplateVa
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Policies;
 use callboard_proto::text::{Text, clip};
-use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
+use callboard_registry::{AclCommand, AclTopic, ConditionalWrite, Premise, Registry, Write};
 use http::StatusCode;
 
 use super::input::{datacenters, description, name, template_name, uuid};
@@ -60,6 +60,8 @@ pub(crate) const ROUTES: &[Route] = &[
     put("/v1/acl/policy/{id}", "Update a policy", |call| {
         Box::pin(change(call))
     })
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .at_primary()
     .accepts(schema_of::<PolicyRequest>())
     .returns(schema_of::<Policy>())
@@ -69,6 +71,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Delete a policy and all links to it",
         |call| Box::pin(remove(call)),
     )
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .at_primary()
     .returns(schema_of::<bool>())
     .manages_access(),
@@ -200,9 +204,9 @@ async fn put_policy(
         id: id.clone(),
     };
     let policy = Box::new(seed::digested_policy(policy));
-    call.api
-        .cluster
-        .propose(Command::Acl(AclCommand::PolicyPut { policy, write }))
+    let premise = call.cas(|seen| Premise::Policy(id.clone(), seen))?;
+    let command = AclCommand::PolicyPut { policy, write };
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
         .await?;
 
     let registry = call.api.cluster.registry();
@@ -215,9 +219,9 @@ async fn put_policy(
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing policy ID")?.into();
     uuid("policy ID", &id)?;
-    call.api
-        .cluster
-        .propose(Command::Acl(AclCommand::PolicyDelete { id }))
+    let premise = call.cas(|seen| Premise::Policy(id.clone(), seen))?;
+    let command = AclCommand::PolicyDelete { id };
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
         .await?;
     Ok(json(&true, call.pretty()))
 }

@@ -10,7 +10,7 @@ use callboard_proto::api::acl::{PolicySources, Role, RoleRequest};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Roles;
 use callboard_proto::text::Text;
-use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
+use callboard_registry::{AclCommand, AclTopic, ConditionalWrite, Premise, Registry, Write};
 use http::StatusCode;
 
 use super::input::{description, name, sources, uuid};
@@ -55,6 +55,8 @@ pub(crate) const ROUTES: &[Route] = &[
     put("/v1/acl/role/{id}", "Update a role", |call| {
         Box::pin(change(call))
     })
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .at_primary()
     .accepts(schema_of::<RoleRequest>())
     .returns(schema_of::<Role>())
@@ -64,6 +66,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Delete a role and all links to it",
         |call| Box::pin(remove(call)),
     )
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .at_primary()
     .returns(schema_of::<bool>())
     .manages_access(),
@@ -160,9 +164,9 @@ async fn put_role(
         created: Index::ZERO,
         modified: Index::ZERO,
     });
-    call.api
-        .cluster
-        .propose(Command::Acl(AclCommand::RolePut { role, write }))
+    let premise = call.cas(|seen| Premise::Role(id.clone(), seen))?;
+    let command = AclCommand::RolePut { role, write };
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
         .await?;
 
     let registry = call.api.cluster.registry();
@@ -176,9 +180,9 @@ async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing role ID")?.into();
     uuid("role ID", &id)?;
     check_role(&call.api.cluster.registry(), &id, &Sources::default())?;
-    call.api
-        .cluster
-        .propose(Command::Acl(AclCommand::RoleDelete { id }))
+    let premise = call.cas(|seen| Premise::Role(id.clone(), seen))?;
+    let command = AclCommand::RoleDelete { id };
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
         .await?;
     Ok(json(&true, call.pretty()))
 }

@@ -71,6 +71,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Update a token; with /clone at the end, copy it",
         |call| Box::pin(change(call)),
     )
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .accepts(maybe::<TokenRequest>())
     .returns(schema_of::<Token>())
     .manages_access()
@@ -78,6 +80,8 @@ pub(crate) const ROUTES: &[Route] = &[
     delete("/v1/acl/token/{accessor}", "Delete a token", |call| {
         Box::pin(remove(call))
     })
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .manages_access()
     .marked(Mark::Accessor),

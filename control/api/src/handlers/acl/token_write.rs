@@ -8,7 +8,7 @@ use callboard_proto::api::acl::{HIDDEN, Link, PolicySources, TokenRequest};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::rfc3339;
 use callboard_proto::text::{Text, clip};
-use callboard_registry::{AclCommand, Command, Registry, Write};
+use callboard_registry::{AclCommand, Command, ConditionalWrite, Premise, Registry, Write};
 use serde::Deserialize;
 
 use super::input::{description, ids, sources, uuid};
@@ -215,7 +215,9 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         token: Box::new(seed::digested(token)),
         write: Write::Update,
     };
-    call.api.cluster.propose(Command::Acl(command)).await?;
+    let premise = call.cas(|seen| Premise::Token(accessor.clone(), seen))?;
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
+        .await?;
 
     let registry = call.api.cluster.registry();
     let row = registry
@@ -282,6 +284,9 @@ async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> 
         ));
     }
 
+    call.require(call.cas(|seen| Premise::Token(accessor.into(), seen))?)
+        .await?;
+
     // An empty text asks for a newly generated secret.
     let secret = secret("")?;
     let text = if request.description.is_empty() {
@@ -316,9 +321,11 @@ pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
 
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     check_token_deletion(&registry, &accessor)?;
+    let premise = call.cas(|seen| Premise::Token(accessor.clone(), seen))?;
     let command = AclCommand::TokensDelete {
         accessors: vec![accessor],
     };
-    call.api.cluster.propose(Command::Acl(command)).await?;
+    call.propose_if(premise, ConditionalWrite::Acl(command), None)
+        .await?;
     Ok(json(&true, call.pretty()))
 }

@@ -10,7 +10,7 @@ use callboard_proto::api::valid;
 use callboard_proto::check::{CheckOwner, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::text::{Tags, Text};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
-use callboard_registry::{CheckRow, Command, Missing, Registration};
+use callboard_registry::{CheckRow, Command, Missing, Premise, Registration};
 
 use super::instances::{local, unknown_instance};
 use crate::request::call::Call;
@@ -24,14 +24,16 @@ pub(crate) const ROUTES: &[Route] = &[
         "Enable or disable maintenance mode of an instance",
         |call| Box::pin(service_maintenance(call)),
     )
-    .with(&[SCOPE, MAINTENANCE])
+    .with(&[SCOPE, MAINTENANCE, IF_UNCHANGED])
+    .also(&["409"])
     .of_agent(),
     put(
         "/v1/agent/maintenance",
         "Enable or disable maintenance mode of a node",
         |call| Box::pin(node_maintenance(call)),
     )
-    .with(&[SCOPE, MAINTENANCE])
+    .with(&[SCOPE, MAINTENANCE, IF_UNCHANGED])
+    .also(&["409"])
     .of_agent(),
 ];
 
@@ -77,6 +79,10 @@ async fn maintenance(
 ) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let node = scope.node.name.clone();
+    let premise =
+        call.if_unchanged(|seen| Premise::Instance(node.clone(), instance.clone(), seen))?;
+    call.require(premise).await?;
+
     let command = if enable {
         let check = CheckRow::from(maintenance_check(call, node, instance)?);
         let checks = vec![check.into_new(true)];

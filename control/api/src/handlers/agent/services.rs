@@ -13,7 +13,7 @@ use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Missing, NewCheckRow, Prune, Registration, Topic};
+use callboard_registry::{Command, Missing, NewCheckRow, Premise, Prune, Registration, Topic};
 use http::{HeaderName, HeaderValue};
 use serde::Serialize;
 use tracing::debug;
@@ -59,7 +59,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Deregister an instance from a node",
         |call| Box::pin(deregister(call)),
     )
-    .with(&[SCOPE])
+    .with(&[SCOPE, IF_UNCHANGED])
+    .also(&["409"])
     .of_agent(),
 ];
 
@@ -215,6 +216,8 @@ async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let node = scope.node.name;
     let owner = scope.owner;
     call.permit_instance(&node, &id)?;
+    let premise = call.if_unchanged(|seen| Premise::Instance(node.clone(), id.clone(), seen))?;
+    call.require(premise).await?;
 
     let proxy = sidecar::of(&call.api.local.view(), &node, &id);
     let removal = |id, missing| Command::DeregisterInstance {

@@ -18,7 +18,9 @@ use callboard_proto::text::{Meta, Text, clip};
 use callboard_proto::{
     Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
 };
-use callboard_registry::{Command, Missing, NewCheckRow, NodeUpdate, Prune, Registration};
+use callboard_registry::{
+    Command, ConditionalWrite, NewCheckRow, NodeUpdate, Premise, Registration,
+};
 
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
@@ -42,6 +44,8 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(deregister(call)),
     )
     .bridged(Bridged::ByNode)
+    .with(&[IF_UNCHANGED])
+    .also(&["409"])
     .accepts(schema_of::<DeregisterRequest>())
     .returns(schema_of::<bool>())
     .needs(Right::Writing(&[Resource::Node, Resource::Service])),
@@ -317,30 +321,23 @@ async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     let node = NodeName::parse(&request.node)
         .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
 
-    let command = if let Ok(id) = InstanceId::parse(&request.service_id) {
+    let mut premise = call.if_unchanged(|seen| Premise::Node(node.clone(), seen))?;
+    let write = if let Ok(id) = InstanceId::parse(&request.service_id) {
         call.permit_removal(&node, Some(&id), None)?;
-        Command::DeregisterInstance {
-            node,
-            id,
-            prune: Prune::Keep,
-            missing: Missing::Ignore,
-        }
+        premise = call.if_unchanged(|seen| Premise::Instance(node.clone(), id.clone(), seen))?;
+        ConditionalWrite::DeregisterInstance(node, id)
     } else if let Ok(id) = CheckId::parse(&request.check_id) {
         call.permit_removal(&node, None, Some(&id))?;
-        Command::DeregisterCheck {
-            node,
-            id,
-            missing: Missing::Ignore,
-        }
+        ConditionalWrite::DeregisterCheck(node, id)
     } else if request.service_id.is_empty() && request.check_id.is_empty() {
         call.permit_removal(&node, None, None)?;
-        Command::DeregisterNode { node }
+        ConditionalWrite::DeregisterNode(node)
     } else {
         // An invalid id must not be taken for a missing one, which would remove the node.
         return Err(Failure::BadRequest(
             "Invalid ServiceID or CheckID: too long, or contains control characters".to_owned(),
         ));
     };
-    call.api.cluster.propose(command).await?;
+    call.propose_if(premise, write, None).await?;
     Ok(json(&true, call.pretty()))
 }

@@ -18,6 +18,7 @@ use callboard_registry::{Command, Outcome};
 use super::intention_input::{ends, rows, service_in};
 use crate::guard::pattern_budget;
 use crate::request::call::{BODY_MAX, Call};
+use crate::request::premise;
 use crate::response::reply::{Failure, Response, encode, json};
 
 /// How often a write is retried after a concurrent change.
@@ -29,11 +30,18 @@ type Edit<'a> = dyn Fn(&mut Vec<SourceIntention>) -> Result<(), Failure> + Sync 
 
 /// Edits the intentions of a destination, which are the sources in its `service-intentions` entry.
 /// Reads the entry, applies `change`, and writes the result with check-and-set. If another request
-/// has written in between, it begins again, so `change` may run several times.
+/// has written in between, it begins again, so `change` may run several times. With `?cas`, the
+/// entry must have that index.
 async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(), Failure> {
+    let seen = call.index_parameter("cas")?;
     for _ in 0..TRIES {
         let registry = call.api.cluster.query(Consistency::Leader).await?.registry;
         let row = registry.config(KIND, destination);
+        let modified = row.map_or(Index::ZERO, |row| row.modified);
+        if seen.is_some_and(|seen| seen != modified) {
+            return Err(premise::changed());
+        }
+
         let mut entry = match row.map(|row| &*row.entry) {
             Some(ConfigEntry::Intentions(entry)) => (**entry).clone(),
             _ => ServiceIntentions {
@@ -57,7 +65,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
 
         // Index 0 requires that there is still no entry. An entry is deleted with its last source.
-        let cas = Some(row.map_or(Index::ZERO, |row| row.modified));
+        let cas = Some(modified);
         let command = if !entry.sources.is_empty() {
             Command::ConfigSet {
                 body: validated_body(call, entry).await?,

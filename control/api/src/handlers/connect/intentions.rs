@@ -77,7 +77,8 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Copied)
     .at_primary()
-    .with(&[BOTH_ENDS])
+    .with(&[BOTH_ENDS, ROW_CAS])
+    .also(&["409"])
     .accepts(schema_of::<IntentionBody>())
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
@@ -88,7 +89,8 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Copied)
     .at_primary()
-    .with(&[BOTH_ENDS])
+    .with(&[BOTH_ENDS, ROW_CAS])
+    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
     query(
@@ -104,6 +106,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Update an intention by id",
         |call| Box::pin(put_by_id(call)),
     )
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .bridged(Bridged::Copied)
     .at_primary()
     .accepts(schema_of::<IntentionBody>())
@@ -115,6 +119,8 @@ pub(crate) const ROUTES: &[Route] = &[
         "Delete an intention by id",
         |call| Box::pin(delete_by_id(call)),
     )
+    .with(&[ROW_CAS])
+    .also(&["409"])
     .bridged(Bridged::Copied)
     .at_primary()
     .returns(schema_of::<bool>())
