@@ -100,8 +100,8 @@ export async function fits(page, name) {
   for (const width of [390, 1440]) {
     await page.setViewportSize({ width, height: 900 });
     if (shots) await page.screenshot({ path: `${shots}/${name}-${width}.png`, fullPage: true });
-    const overflows = await page.locator("html, dialog").evaluateAll((all) => all.some((one) => one.scrollWidth > one.clientWidth));
-    assert.ok(!overflows, `${name} is wider than ${width} px`);
+    const overflows = await page.locator("html, dialog").evaluateAll((all) => all.filter((one) => one.scrollWidth > one.clientWidth).map(({ tagName }) => tagName));
+    assert.deepEqual(overflows, [], `${name} is wider than ${width} px`);
   }
 }
 

@@ -81,7 +81,10 @@ fn no_dialog_loses_a_change_of_another_client_at_an_agent_behind_a_proxy() {
         } else {
             with_fixed_ports(&[])
         };
-        Member::configured(name, folder.path(), &flags, &settings.to_string())
+        let mut member = Member::configured(name, folder.path(), &flags, &settings.to_string());
+        // No other token works before there is a leader.
+        member.http = member.http.with_token(RECOVERY);
+        member
     });
     for member in &members[1..] {
         member.join(&members[0]);
@@ -96,6 +99,7 @@ fn no_dialog_loses_a_change_of_another_client_at_an_agent_behind_a_proxy() {
             ["kill", "spare"] => spare.process.kill(),
             ["start", "spare"] => {
                 spare.restart();
+                spare.http = spare.http.with_token(RECOVERY);
                 spare.join(agent);
             }
             _ => return None,

@@ -45,14 +45,14 @@ await drive(async (page, { expect }) => {
   await confirm("Close");
 
   // A rollback does not replace a value that was written after its dialog opened.
-  expect(/409.*\/v1\/history\/kv\//);
   await press("Roll back");
   await dialog.getByRole("cell", { name: "Added: 100" }).waitFor();
   await fits(page, "rollback");
   await put("shop/limit", 7);
-  await dialog.getByRole("cell", { name: "Removed: 7" }).waitFor();
   await press("Roll back", dialog);
-  await dialog.getByText("Not done").waitFor();
+  await dialog.getByText("Nothing was written.").waitFor();
+  await press("Go on from the present state", dialog);
+  await dialog.getByRole("cell", { name: "Removed: 7" }).waitFor();
   await confirm("Cancel");
   await page.locator("pre.value").getByText("7").waitFor();
   await press("Roll back", history.getByRole("listitem").last());

@@ -130,10 +130,9 @@ export function useChange({ look, chosen, about = (state) => state, fields }) {
   const draft = { ...initial, ...edits };
   const isEdited = Object.keys(edits).length > 0;
   useUnsaved(isEdited && !busy);
+  const isInitial = (/** @type {[string, unknown]} */ [name, value]) => (name in initial ? asText(value) === asText(initial[name]) : value === undefined);
   const set = (/** @type {Draft} */ values) =>
-    setEdits((before) =>
-      Object.fromEntries(Object.entries({ ...before, ...values }).filter(([name, value]) => asText(value) !== asText(initial[name]))),
-    );
+    setEdits((before) => Object.fromEntries(Object.entries({ ...before, ...values }).filter((field) => !isInitial(field))));
   const describe = (/** @type {unknown} */ found) => asText(about(found, draft));
 
   /** Reads the state again, and tells whether it differs. That is then the conflict. */

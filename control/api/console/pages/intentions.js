@@ -56,7 +56,7 @@ function describe(intention) {
     ({ Action, HTTP, JWT }) => `  ${conditionOf({ Match: { HTTP } })}${JWT ? ", with a JWT" : ""}: ${Action}`,
   );
   const head = `${shown(SourceName)} → ${shown(DestinationName)}: ${Action ?? "the first rule that fits, else the default of the cluster"}`;
-  return [head, ...rules, ...(Description ? [`  ${Description}`] : [])].join("\n");
+  return [head, ...rules, ...(Description ? [`Description: ${Description}`] : [])].join("\n");
 }
 
 /** @param {string} one @param {string} other */
@@ -74,7 +74,7 @@ const subject = (ends) => ({
   about: (/** @type {Intention[]} */ all, /** @type {Intention} */ draft) =>
     among(all, ends ?? draft)
       .entry.map(describe)
-      .join("\n"),
+      .join("\n") || describe(),
 });
 
 /** @param {Step} step @param {Intention} intention */

@@ -66,7 +66,7 @@ export function Editor({ name, current, close }) {
 function Comparison({ change: { state, draft } }) {
   const [before, after] = comparable(state?.Value ?? "", btoa(draft.value));
   const { flags } = fields(state);
-  return html`<${Diff} before=${before} after=${after} names=${[state ? "In the cluster" : "New key", "To be saved"]} />
+  return html`${before === after ? html`<p>${state ? "The value stays as it is." : "The value is empty."}</p>` : html`<${Diff} before=${before} after=${after} names=${[state ? "In the cluster" : "New key", "To be saved"]} />`}
     ${flags !== draft.flags && html`<p>The flags change from ${flags} to ${draft.flags}.</p>`}`;
 }
 

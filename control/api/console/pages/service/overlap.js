@@ -25,5 +25,5 @@ function Overlap({ name, pair, resolver }) {
   const { value } = useData(url`/v1/health/service/${name}?stale&filter=${filter}`, [["service", name]]);
   if (!value?.length) return null;
   const [one, other] = pair.map(({ subset }) => (subset ? `subset ${subset}` : "the target without a subset"));
-  return html`<p class="problem" role="alert">The targets overlap: ${one} and ${other} share ${count(value.length, "instance")}, which get calls from both percentages.</p>`;
+  return html`<p class="problem" role="alert">The targets overlap: ${one} and ${other} share ${count(value.length, "instance")}. A shared instance gets calls from both percentages.</p>`;
 }
