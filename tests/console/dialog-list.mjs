@@ -4,7 +4,7 @@
 //   path, open   the page, and the steps up to the last button
 //   meddle       the change of another client
 //   noticed      waits until the page behind the dialog has followed that change
-//   shows        what the conflict must show of it
+//   shows        the text that the conflict has for it
 //   read         the state that must survive the first attempt
 //   written      checks that state after the second attempt; or `refuses`, the reason why there is none
 // `unconditional` says why the request has no condition, and `needs` what another datacenter cannot offer.
@@ -362,7 +362,7 @@ export const DIALOGS = {
       await harness("kill spare");
       const meddle = async () => {
         await harness("start spare");
-        await page.locator("[role=row]", { hasText: /spare.*Alive/ }).waitFor();
+        await page.locator("tr", { hasText: /spare.*Alive/ }).waitFor();
         await until("its return", async () => (await read()) === 1);
       };
       const open = () => press(page.getByRole("row", { name: /spare Failed/ }), "Remove");

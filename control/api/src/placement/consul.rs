@@ -14,8 +14,9 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::consul_link::{ConsulLink, RESPONSE_TIMEOUT, unreachable};
-use crate::placement::forward::{BODY_MAX, without, without_connection_headers};
-use crate::placement::home_index::with_index_of_home;
+use crate::placement::forward::{
+    BODY_MAX, with_index_of_home, without, without_connection_headers,
+};
 use crate::read::wait::Wait;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};

@@ -17,7 +17,7 @@ use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use crate::api::Api;
-use crate::placement::home_index::with_index_of_home;
+use crate::placement::home_index::index_of_home;
 use crate::request::call::{Call, GO_CLIENT};
 use crate::request::transfer;
 use crate::response::body::ResponseBody;
@@ -196,6 +196,18 @@ pub(super) fn without(target: &str, names: &[&str]) -> String {
             .collect::<Vec<_>>()
             .join("&")
     )
+}
+
+/// Returns `target` with its `?cas` translated for the cluster from which `read` fetches a path.
+pub(super) async fn with_index_of_home<F: Future<Output = Result<Bytes, Failure>>>(
+    call: &mut Call<'_>,
+    target: &str,
+    read: impl FnOnce(String) -> F,
+) -> Result<String, Failure> {
+    Ok(match index_of_home(call, read).await? {
+        Some(index) => format!("{}&cas={index}", without(target, &["cas"])),
+        None => target.to_owned(),
+    })
 }
 
 /// Forwards a request, without retries: to the datacenter that `link` names, or else to the leader.

@@ -11,25 +11,23 @@ use callboard_registry::Registry;
 use serde::Deserialize;
 
 use crate::guard::input::index;
-use crate::handlers::connect::intention_input::{ends, rows};
-use crate::placement::forward::{BODY_MAX, without};
-use crate::request::call::Call;
+use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::Failure;
 
 /// An index that no row has.
 const NEVER: Index = Index(u64::MAX);
 
-/// Returns `target` with the owner's index if the condition holds here and both rows are equal, and
-/// otherwise with an index that never matches. `read` fetches a path from the owner.
-pub(super) async fn with_index_of_home<F: Future<Output = Result<Bytes, Failure>>>(
+/// The `?cas` to send instead of the caller's, if that needs a translation: the owner's index if the
+/// condition holds here and both rows are equal, and otherwise an index that never matches. `read`
+/// fetches a path from the owner.
+pub(super) async fn index_of_home<F: Future<Output = Result<Bytes, Failure>>>(
     call: &mut Call<'_>,
-    target: &str,
     read: impl FnOnce(String) -> F,
-) -> Result<String, Failure> {
+) -> Result<Option<Index>, Failure> {
     let cas = call.params.filled("cas").map(|text| index("cas", text));
     let seen = match cas.transpose()? {
         // 0 means "does not exist" in every cluster.
-        None | Some(Index::ZERO) => return Ok(target.to_owned()),
+        None | Some(Index::ZERO) => return Ok(None),
         Some(seen) => seen,
     };
 
@@ -38,11 +36,7 @@ pub(super) async fn with_index_of_home<F: Future<Output = Result<Bytes, Failure>
     } else {
         of_entry(call, seen, read).await?
     };
-    Ok(format!(
-        "{}&cas={}",
-        without(target, &["cas"]),
-        theirs.unwrap_or(NEVER)
-    ))
+    Ok(Some(theirs.unwrap_or(NEVER)))
 }
 
 /// What a policy, a role and a token have in common.
@@ -113,14 +107,18 @@ async fn of_entry<F: Future<Output = Result<Bytes, Failure>>>(
 /// The config entry that a request writes.
 async fn named_entry(call: &mut Call<'_>) -> Result<Option<(EntryKind, String)>, Failure> {
     if call.route == "/v1/connect/intentions/exact" {
-        let (_, destination) = ends(call)?;
-        return Ok(Some((EntryKind::ServiceIntentions, destination)));
+        // A name may begin with the namespace.
+        let destination = call.params.get("destination").unwrap_or_default();
+        let name = destination.rsplit('/').next().unwrap_or_default();
+        return Ok(Some((EntryKind::ServiceIntentions, name.to_owned())));
     }
     if call.route == "/v1/connect/intentions/" {
         let registry = call.api.cluster.registry();
-        let holder = rows(&registry)
-            .find(|(_, entry)| entry.sources.iter().any(|it| it.legacy_id == call.rest));
-        return Ok(holder.map(|(_, entry)| (EntryKind::ServiceIntentions, entry.name.clone())));
+        let holder = registry.configs(EntryKind::ServiceIntentions).find(|row| {
+            matches!(&*row.entry, ConfigEntry::Intentions(entry)
+                if entry.sources.iter().any(|source| source.legacy_id == call.rest))
+        });
+        return Ok(holder.map(|row| (EntryKind::ServiceIntentions, row.entry.name().to_owned())));
     }
 
     // A deletion names the entry in its path, and a write in its body.

@@ -4,7 +4,8 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Index, InstanceId, NodeName};
 use serde::{Deserialize, Serialize};
 
-use super::{AclCommand, Command, DecisionCommand, Missing, Prune};
+use super::acl::AclCommand;
+use super::decision::DecisionCommand;
 
 /// A write with its premise. If that does not hold, the outcome is a conflict.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,48 +37,24 @@ pub enum Premise {
     Instance(NodeName, InstanceId, Index),
 }
 
-/// The commands that can have a premise. This is no [`Command`], so that a log entry cannot nest
+/// The commands that can have a premise. This is no `Command`, so that a log entry cannot nest
 /// without a bound.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ConditionalWrite {
-    /// [`Command::Acl`].
+    /// `Command::Acl`.
     Acl(AclCommand),
-    /// [`Command::KvDeletePrefix`].
+    /// `Command::KvDeletePrefix`.
     KvDeletePrefix(Text),
-    /// [`Command::SessionDestroy`].
+    /// `Command::SessionDestroy`.
     SessionDestroy(Text),
-    /// [`Command::DeregisterNode`].
+    /// `Command::DeregisterNode`.
     DeregisterNode(NodeName),
-    /// [`Command::DeregisterInstance`], as the catalog does it.
+    /// `Command::DeregisterInstance`, as the catalog does it.
     DeregisterInstance(NodeName, InstanceId),
-    /// [`Command::DeregisterCheck`], as the catalog does it.
+    /// `Command::DeregisterCheck`, as the catalog does it.
     DeregisterCheck(NodeName, CheckId),
-    /// [`Command::Decide`].
+    /// `Command::Decide`.
     Decide(DecisionCommand),
     /// Nothing but the note of the command.
     Note,
-}
-
-impl From<ConditionalWrite> for Command {
-    fn from(write: ConditionalWrite) -> Command {
-        match write {
-            ConditionalWrite::Acl(command) => Command::Acl(command),
-            ConditionalWrite::KvDeletePrefix(prefix) => Command::KvDeletePrefix { prefix },
-            ConditionalWrite::SessionDestroy(id) => Command::SessionDestroy { id },
-            ConditionalWrite::DeregisterNode(node) => Command::DeregisterNode { node },
-            ConditionalWrite::DeregisterInstance(node, id) => Command::DeregisterInstance {
-                node,
-                id,
-                prune: Prune::Keep,
-                missing: Missing::Ignore,
-            },
-            ConditionalWrite::DeregisterCheck(node, id) => Command::DeregisterCheck {
-                node,
-                id,
-                missing: Missing::Ignore,
-            },
-            ConditionalWrite::Decide(command) => Command::Decide(command),
-            ConditionalWrite::Note => Command::Txn(Vec::new()),
-        }
-    }
 }

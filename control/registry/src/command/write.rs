@@ -13,7 +13,7 @@ use super::acl::AclCommand;
 use super::acme::AcmeCommand;
 use super::autopilot::AutopilotCommand;
 use super::bridge::BridgeCommand;
-use super::conditional::Conditional;
+use super::conditional::{Conditional, ConditionalWrite};
 use super::connect::ConnectCommand;
 use super::coordinate::NodeCoordinate;
 use super::decision::{DecisionCommand, DecisionVerb};
@@ -289,6 +289,30 @@ impl Command {
             | Command::Acme(_)
             | Command::If(_)) => return other,
         })
+    }
+}
+
+impl From<ConditionalWrite> for Command {
+    fn from(write: ConditionalWrite) -> Command {
+        match write {
+            ConditionalWrite::Acl(command) => Command::Acl(command),
+            ConditionalWrite::KvDeletePrefix(prefix) => Command::KvDeletePrefix { prefix },
+            ConditionalWrite::SessionDestroy(id) => Command::SessionDestroy { id },
+            ConditionalWrite::DeregisterNode(node) => Command::DeregisterNode { node },
+            ConditionalWrite::DeregisterInstance(node, id) => Command::DeregisterInstance {
+                node,
+                id,
+                prune: Prune::Keep,
+                missing: Missing::Ignore,
+            },
+            ConditionalWrite::DeregisterCheck(node, id) => Command::DeregisterCheck {
+                node,
+                id,
+                missing: Missing::Ignore,
+            },
+            ConditionalWrite::Decide(command) => Command::Decide(command),
+            ConditionalWrite::Note => Command::Txn(Vec::new()),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 
 import { get, url } from "../../lib/api.js";
 import { address, byName, count } from "../../lib/format.js";
-import { useData } from "../../lib/live.js";
+import { usePolled } from "../../lib/poll.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
@@ -28,7 +28,8 @@ const FAILED = 4;
 const role = ({ Tags }) => (Tags.role === "consul" ? "Server" : "Client agent");
 
 export function Members() {
-  const data = useData("/v1/agent/members", [["members"]]);
+  // The hints come from a server, and say nothing about the gossip of a client agent.
+  const data = usePolled("/v1/agent/members");
   const [search, setSearch] = useQuery("q");
   const columns = [
     {
