@@ -130,7 +130,8 @@ export function useChange({ look, chosen, about = (state) => state, fields }) {
   const draft = { ...initial, ...edits };
   const isEdited = Object.keys(edits).length > 0;
   useUnsaved(isEdited && !busy);
-  const isInitial = (/** @type {[string, unknown]} */ [name, value]) => (name in initial ? asText(value) === asText(initial[name]) : value === undefined);
+  const isInitial = (/** @type {[string, unknown]} */ [name, value]) =>
+    name in initial ? asText(value) === asText(initial[name]) : value === undefined;
   const set = (/** @type {Draft} */ values) =>
     setEdits((before) => Object.fromEntries(Object.entries({ ...before, ...values }).filter((field) => !isInitial(field))));
   const describe = (/** @type {unknown} */ found) => asText(about(found, draft));
