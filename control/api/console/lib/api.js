@@ -88,6 +88,8 @@ export const isFiltered = ({ headers }) => headers.get("X-Consul-Results-Filtere
 export async function send(method, path, { body, accept, signal, datacenter = remote.peek() } = {}) {
   if (datacenter) {
     if (OF_NODE.test(path)) throw new Refused(400, `This needs the console of a node in ${datacenter}.`);
+    // A stale read of a service comes from this datacenter's copy, which may be older than the hint that caused the read.
+    path = path.replace(/^(\/v1\/(?:health|catalog)\/(?:service|connect)\/[^?]*\?)stale(?:&|$)/, "$1");
     path += (path.includes("?") ? "&" : "?") + url`dc=${datacenter}`;
   }
   /** @type {Record<string, string>} */
