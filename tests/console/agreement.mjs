@@ -16,6 +16,9 @@ for (const ID of ["cart-1", "cart-2"]) {
   await put("/v1/catalog/register", { Node: "shop", Address: "127.0.0.1", Service: { Service: "cart", ID, Port: server.address().port } });
 }
 
+await put("/v1/config", { Kind: "service-defaults", Name: "cart", Protocol: "http" });
+await put("/v1/config", { Kind: "service-router", Name: "cart", Routes: [{ Destination: { NumRetries: 1, RetryOnStatusCodes: [503] } }] });
+
 const outcomes = [];
 async function call(address) {
   const response = await fetch(`http://${address}/cart`);

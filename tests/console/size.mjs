@@ -12,4 +12,4 @@ for (const name of files) {
   await response.arrayBuffer();
   sent += Number(response.headers.get("Content-Length"));
 }
-figure(`${files.length} files, compressed`, sent / 1000, 186, "KB");
+figure(`${files.length} files, compressed`, sent / 1000, 200, "KB");

@@ -39,7 +39,7 @@ const DENY_ALL = { Action: "deny", HTTP: { PathRegex: ".*" } };
 const isSuspended = ({ Permissions = [] }) => Permissions.length > 1 && JSON.stringify(Permissions[0]) === JSON.stringify(DENY_ALL);
 
 /** `allow` or `deny`; nothing if that depends on the request. @param {Intention} intention */
-const actionOf = (intention) => (isSuspended(intention) ? "deny" : intention.Action);
+export const actionOf = (intention) => (isSuspended(intention) ? "deny" : intention.Action);
 
 /** An intention after its caller is allowed or denied, with all its rules. @param {Intention} intention @param {string} Action */
 function decided(intention, Action) {

@@ -12,6 +12,7 @@ use axum::routing::get;
 use callboard::Client;
 use callboard::axum::serve;
 use callboard::balance::{Outcome, PickRequest, Policy};
+use callboard::call::{HttpSettings, RetryPolicy};
 use callboard::proto::api::traffic::{FailureCount, ServiceCalls};
 use callboard::testing::{Fault, Registry};
 use http::{HeaderMap, StatusCode};
@@ -173,13 +174,23 @@ async fn a_call_with_retries_counts_once_and_a_redirect_to_itself_is_no_move() {
     let _web = start(&reporting(&registry, "web"), "web", router).await;
 
     let shop = reporting(&registry, "shop");
+    let settings = HttpSettings {
+        retry: RetryPolicy {
+            on_statuses: vec![503],
+            ..RetryPolicy::default()
+        },
+        ..HttpSettings::default()
+    };
+    let web = shop
+        .service_with("web", Policy::default(), settings)
+        .unwrap();
     for (path, status) in [
         ("/flaky", 200),
         ("/status/503", 503),
         ("/loop", 308),
         ("/moved", 308),
     ] {
-        let response = shop.service("web").unwrap().get(path).send().await.unwrap();
+        let response = web.get(path).send().await.unwrap();
         assert_eq!(response.status(), status);
         response.text().await.unwrap();
     }

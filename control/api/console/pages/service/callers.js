@@ -10,6 +10,7 @@ import { Gaps } from "../../parts/enforcement.js";
 import { Show } from "../../parts/page.js";
 import { StatusBadge } from "../../parts/status.js";
 import { Calls, HowToReport } from "../../parts/traffic.js";
+import { actionOf } from "../intentions.js";
 
 /** @typedef {{ SourceName: string, DestinationName: string, Action?: string, Description?: string, Permissions?: object[] }} Intention */
 
@@ -47,11 +48,13 @@ export function Callers({ name }) {
 }
 
 /** @param {{ row: Intention }} props */
-function Row({ row: { SourceName, Action, Description, Permissions } }) {
+function Row({ row }) {
+  const { SourceName, Description } = row;
+  const action = actionOf(row);
   const caller = SourceName === "*" ? "any service" : html`<a href=${link`services/${SourceName}`}>${SourceName}</a>`;
   return html`<tr>
     <th scope="row">${caller}</th>
-    <td>${Permissions?.length ? "depends on the request" : html`<${StatusBadge} status=${Action === "allow" ? "passing" : "critical"}>${Action === "allow" ? "allowed" : "denied"}<//>`}</td>
+    <td>${!action ? "depends on the request" : html`<${StatusBadge} status=${action === "allow" ? "passing" : "critical"}>${action === "allow" ? "allowed" : "denied"}<//>`}</td>
     <td class="text">${Description}</td>
   </tr>`;
 }
