@@ -114,7 +114,10 @@ impl<R: Serialize + WithStatus + Clone + PartialEq> Layout<R> {
 
         // The receiver lives as long as the sender.
         let (sender, mut responses) = mpsc::unbounded_channel();
-        let followed = follow(api, target, |response| Ok(drop(sender.send(response))));
+        let followed = follow(api, target, |response| {
+            drop(sender.send(response));
+            Ok(())
+        });
         let shown = async {
             let mut last = responses.recv().await;
             while let Some(response) = &last {

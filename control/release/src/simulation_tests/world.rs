@@ -173,7 +173,7 @@ impl World {
                     finish(*picked, end, &path);
                 }
                 Event::QueryEnds(caller, connection, end) => {
-                    self.end_query(caller, connection, end)
+                    self.end_query(caller, connection, end);
                 }
             }
         }
