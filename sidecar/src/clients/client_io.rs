@@ -9,12 +9,14 @@ use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use callboard::internal::net::poll_write_joined;
 use callboard::mesh::{Caller, MeshStream};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -124,6 +126,8 @@ pub(crate) struct ClientIo {
     half_closed: Option<HalfClosed>,
     /// With HTTP/2, hyper always reads, and so notices a client that leaves.
     is_http2: bool,
+    /// Whether a close of the socket sends a reset.
+    resets: bool,
 }
 
 impl ClientIo {
@@ -153,6 +157,7 @@ impl ClientIo {
             flushed: true,
             half_closed: None,
             is_http2: protocol == ClientProtocol::Http2,
+            resets: false,
         };
         Ok(Some((protocol, io)))
     }
@@ -253,6 +258,24 @@ impl ClientIo {
         self.flushed = false;
         self.state.record_write(written.is_ready());
         written
+    }
+
+    /// A client of HTTP/1.0 takes an orderly close for the end of a response without a length. So
+    /// until that is whole, any close is a reset, also the one at the death of this process.
+    #[inline]
+    fn reset_if_unframed(&mut self) -> io::Result<()> {
+        if self.resets == self.state.is_unframed() {
+            return Ok(());
+        }
+
+        self.resets = !self.resets;
+        let socket = match self.socket.inner() {
+            ClientStream::Plain(Socket::Tcp(socket)) => socket,
+            ClientStream::Plain(Socket::Unix(_)) => return Ok(()),
+            ClientStream::Mesh(stream) => stream.tcp(),
+            ClientStream::Tls(stream) => stream.get_ref().0,
+        };
+        SockRef::from(socket).set_linger(self.resets.then_some(Duration::ZERO))
     }
 }
 
@@ -364,6 +387,7 @@ impl Write for ClientIo {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes whenever it is polled and has nothing left to write.
         self.flushed = true;
+        self.reset_if_unframed()?;
         self.state.record_output(true);
         ready!(self.poll_interim(cx))?;
         if !self.is_http2
@@ -381,6 +405,7 @@ impl Write for ClientIo {
     #[inline]
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.state.record_output(true);
+        self.reset_if_unframed()?;
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }

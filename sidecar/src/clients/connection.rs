@@ -58,6 +58,8 @@ pub(crate) struct ConnectionState {
     used_at: Mutex<Option<Instant>>,
     /// Its place is needed for a new connection.
     evicted: AtomicBool,
+    /// Whether a response is under way whose end only the close of the connection will show.
+    is_unframed: AtomicBool,
     /// The 1xx responses for the client.
     pub(crate) interim: Interim,
     /// What is in flight, if the connection is a tunnel.
@@ -201,6 +203,12 @@ impl ConnectionState {
         self.evicted.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a close would now make a response look whole that is not.
+    #[inline]
+    pub(super) fn is_unframed(&self) -> bool {
+        self.is_unframed.load(Ordering::Relaxed)
+    }
+
     /// Returns a number that changes with every activity.
     pub(crate) fn activity(&self) -> u32 {
         self.activity.load(Ordering::Relaxed)
@@ -231,6 +239,11 @@ impl RequestGuard {
     #[inline]
     pub(crate) fn is_blocked(&self) -> bool {
         self.0.blocked.load(Ordering::Relaxed)
+    }
+
+    /// States whether the response is unfinished, and only the close of the connection will end it.
+    pub(crate) fn set_unframed(&self, is_unframed: bool) {
+        self.0.is_unframed.store(is_unframed, Ordering::Relaxed);
     }
 }
 

@@ -7,7 +7,7 @@ use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
     ETAG, IF_NONE_MATCH, RANGE, VARY,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 
 use crate::forward::response_body::ResponseBody;
@@ -36,7 +36,9 @@ impl Negotiation {
     #[inline(never)]
     pub(crate) fn of<B>(request: &Request<B>) -> Box<Negotiation> {
         let headers = request.headers();
+        // HTTP/1.0 has no chunks. Without its length, a body that breaks off would look whole.
         let allows_gzip = prefers_gzip(headers)
+            && request.version() > Version::HTTP_10
             && request.method() != Method::HEAD
             && !headers.contains_key(RANGE)
             && !forbids_transform(headers);

@@ -3,7 +3,7 @@
 
 use std::io::Write as _;
 use std::mem;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -17,6 +17,8 @@ use crate::clients::request_body::BodyError;
 const LEVEL: Compression = Compression::new(4);
 /// From a source that does not pause, this many compressed bytes are collected for a frame.
 const FRAME_BYTES: usize = 16 * 1024;
+/// After compressing this many bytes, the body lets the worker's other requests run.
+const TURN_BYTES: usize = 32 * 1024;
 
 type FrameOrError = Result<Frame<Bytes>, BodyError>;
 
@@ -29,6 +31,10 @@ pub(super) struct GzipBody<B> {
     encoder: Option<GzEncoder<Vec<u8>>>,
     /// Whether the encoder has input that the client cannot decode yet.
     needs_flush: bool,
+    /// What the encoder has not got of the source's last frame.
+    unread: Bytes,
+    /// The bytes that may be compressed before the next pause.
+    turn_left: usize,
     /// The trailers or the error of the source, which follow the last bytes.
     last: Option<FrameOrError>,
 }
@@ -40,6 +46,8 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> GzipBody<B> {
             sent_bytes: 0,
             encoder: Some(GzEncoder::new(Vec::new(), LEVEL)),
             needs_flush: false,
+            unread: Bytes::new(),
+            turn_left: TURN_BYTES,
             last: None,
         }
     }
@@ -54,7 +62,20 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> GzipBody<B> {
         };
 
         let has_ended = loop {
-            match Pin::new(&mut self.source).poll_frame(cx) {
+            if self.turn_left == 0 {
+                self.turn_left = TURN_BYTES;
+                // Unlike a plain wake-up, this resumes only after the runtime has polled its sockets.
+                if pin!(tokio::task::yield_now()).poll(cx).is_pending() {
+                    return Poll::Pending;
+                }
+            }
+
+            let frame = if self.unread.is_empty() {
+                Pin::new(&mut self.source).poll_frame(cx)
+            } else {
+                Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.unread)))))
+            };
+            match frame {
                 Poll::Pending if !self.needs_flush => return Poll::Pending,
                 Poll::Pending => {
                     encoder.flush()?;
@@ -68,7 +89,9 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> GzipBody<B> {
                     break true;
                 }
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) => {
+                    Ok(mut data) => {
+                        self.unread = data.split_off(data.len().min(self.turn_left));
+                        self.turn_left -= data.len();
                         encoder.write_all(&data)?;
                         self.needs_flush = true;
                     }
@@ -80,7 +103,7 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> GzipBody<B> {
                 }
             }
 
-            if self.last.is_some() || self.source.is_end_stream() {
+            if self.last.is_some() || (self.unread.is_empty() && self.source.is_end_stream()) {
                 encoder.try_finish()?;
                 break true;
             }
@@ -100,11 +123,13 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> GzipBody<B> {
 
 #[cfg(test)]
 mod tests {
-    use std::task::Waker;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    use std::task::{Wake, Waker};
 
     use flate2::write::GzDecoder;
     use http::HeaderMap;
-    use http_body_util::StreamBody;
+    use http_body_util::{BodyExt as _, StreamBody};
     use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
     use super::*;
@@ -118,13 +143,24 @@ mod tests {
         (sender, GzipBody::new(StreamBody::new(frames)))
     }
 
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Relaxed);
+        }
+    }
+
     /// Decodes the bytes that are ready, and returns what follows them.
     fn drain(
         body: &mut GzipBody<impl Source>,
         decoder: &mut GzDecoder<Vec<u8>>,
     ) -> Poll<Option<FrameOrError>> {
         loop {
-            match body.poll_frame(&mut Context::from_waker(Waker::noop())) {
+            let woken = Arc::new(Woken::default());
+            match body.poll_frame(&mut Context::from_waker(&Waker::from(Arc::clone(&woken)))) {
+                Poll::Pending if woken.0.load(Relaxed) => {}
                 Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                     decoder.write_all(frame.data_ref().unwrap()).unwrap();
                     decoder.flush().unwrap();
@@ -155,6 +191,20 @@ mod tests {
         drop(sender);
         assert!(matches!(drain(&mut body, &mut decoder), Poll::Ready(None)));
         assert_eq!(decoder.finish().unwrap(), sent);
+    }
+
+    #[test]
+    fn a_large_frame_is_compressed_in_turns() {
+        let text = Bytes::from(vec![b'a'; 10 * TURN_BYTES]);
+        let source = http_body_util::Full::new(text).map_err(|never| match never {});
+        let mut body = GzipBody::new(source);
+
+        let mut pauses = 0;
+        while !body.is_end_stream() {
+            let polled = body.poll_frame(&mut Context::from_waker(Waker::noop()));
+            pauses += usize::from(polled.is_pending());
+        }
+        assert_eq!(pauses, 9);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use callboard::internal::chain;
 use callboard::internal::registration::QuietStream;
 use callboard::mesh::Admission;
 use futures_util::FutureExt as _;
-use http::Response;
+use http::{Response, Version};
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
@@ -37,6 +37,8 @@ struct Parts {
     /// Whether the client speaks HTTP/1. Reading from the instance then pauses while writes to the
     /// client are blocked (HTTP/2 has flow control), and an error of the stream is delayed.
     is_http1: bool,
+    /// Whether only the close of the connection will show its end, which has not come yet.
+    is_unframed: bool,
     /// The outcome of a failure that the sidecar itself reports.
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
@@ -58,6 +60,16 @@ enum Kind {
     },
     /// Another body, compressed. That one has the report.
     Gzip(Box<GzipBody<ResponseBody>>),
+}
+
+impl Parts {
+    /// Lets the connection close in order, now that the body is whole.
+    fn end_unframed(&mut self) {
+        self.is_unframed = false;
+        if let Some(busy) = &self.busy {
+            busy.set_unframed(false);
+        }
+    }
 }
 
 impl Kind {
@@ -134,6 +146,7 @@ impl ResponseBody {
             buffered: None,
             busy: None,
             is_http1: false,
+            is_unframed: false,
             outcome: None,
             report: None,
             admission: None,
@@ -203,11 +216,15 @@ impl ResponseBody {
         response.body_mut().0.report = Some(report);
     }
 
-    /// Counts the request as in flight until the body is dropped. With `is_http1`, nothing is read
-    /// from the instance while writes to the client are blocked.
-    pub(crate) fn hold_request_guard(&mut self, busy: RequestGuard, is_http1: bool) {
+    /// Counts the request as in flight until the body is dropped. For a client of HTTP/1, nothing is
+    /// read from the instance while writes are blocked.
+    pub(crate) fn hold_request_guard(&mut self, busy: RequestGuard, version: Version) {
+        if version <= Version::HTTP_10 && self.size_hint().exact().is_none() {
+            self.0.is_unframed = true;
+            busy.set_unframed(true);
+        }
         self.0.busy = Some(busy);
-        self.0.is_http1 = is_http1;
+        self.0.is_http1 = version <= Version::HTTP_11;
     }
 
     /// Lets a short chunked response leave in one write instead of two. Never waits for the
@@ -273,6 +290,13 @@ impl http_body::Body for ResponseBody {
             }
         }
 
+        if this.is_unframed
+            && frame
+                .as_ref()
+                .is_none_or(|it| it.as_ref().is_ok_and(Frame::is_trailers))
+        {
+            this.end_unframed();
+        }
         if let (Some(filter), Some(Ok(frame))) = (this.trailer_filter, &mut frame)
             && let Some(trailers) = frame.trailers_mut()
         {
@@ -321,6 +345,9 @@ fn is_past_deadline(body: &UpstreamBody) -> bool {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
+        if self.0.is_unframed && self.is_end_stream() {
+            self.0.end_unframed();
+        }
         let Some(mut report) = self.0.report.take() else {
             return;
         };

@@ -87,7 +87,8 @@ async fn respond(
     busy: RequestGuard,
     mut report: Box<Report>,
 ) -> Result<Response<ResponseBody>, Infallible> {
-    let is_http1 = request.version() <= Version::HTTP_11;
+    let version = request.version();
+    let is_http1 = version <= Version::HTTP_11;
     report.join_trace(request.headers_mut(), client.worker.trace_sample);
     let compression = match &edge_route {
         Some(route) if route.compresses => Some(Negotiation::of(&request)),
@@ -131,7 +132,7 @@ async fn respond(
             compression.apply(&mut response);
         }
     }
-    response.body_mut().hold_request_guard(busy, is_http1);
+    response.body_mut().hold_request_guard(busy, version);
     if is_http1 {
         // Fetch the first chunk if it has arrived, so that a short response needs only one write.
         response.body_mut().read_ahead().await;

@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::unbounded_channel;
 
@@ -270,5 +271,57 @@ async fn each_part_of_a_streamed_page_arrives_before_the_next_is_written() {
             .unwrap();
         assert_eq!(decoder.finish().unwrap(), b"<head><body>");
         edge.end().await.unwrap();
+    }
+}
+
+/// Returns an error of the type that a body needs to break off.
+async fn closed_connection() -> hyper::Error {
+    let (pipe, _other_end) = tokio::io::duplex(1);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(pipe)).await.unwrap();
+    drop(connection);
+    sender
+        .send_request(Request::new(Empty::<Bytes>::new()))
+        .await
+        .unwrap_err()
+}
+
+#[tokio::test]
+async fn a_client_of_http_1_0_can_tell_a_response_that_breaks_off_from_a_whole_one() {
+    let site = Instance::http1(async |request| {
+        let mut frames = vec![Ok(Frame::data(Bytes::from(page())))];
+        if request.uri() != "/whole" {
+            frames.push(Err(closed_connection().await));
+        }
+        // The pause lets the earlier bytes leave.
+        let frames =
+            futures_util::StreamExt::then(futures_util::stream::iter(frames), |frame| async {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                frame
+            });
+        let mut response = Response::builder().header("content-type", "text/html");
+        if request.uri() == "/stated" {
+            response = response.header("content-length", 2 * page().len());
+        }
+        response.body(StreamBody::new(frames).boxed()).ok()
+    })
+    .await;
+    let edge = edge("compress = true", &site).await;
+
+    for (path, has_length, ends_in_order) in [
+        ("/stated", true, true),
+        ("/whole", false, true),
+        ("/broken", false, false),
+    ] {
+        let mut stream = TcpStream::connect(port(&edge, "http")).await.unwrap();
+        let request = format!("GET {path} HTTP/1.0\r\nhost: a\r\naccept-encoding: gzip\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = Vec::new();
+        let end = stream.read_to_end(&mut response).await;
+
+        let response = String::from_utf8(response).unwrap().to_lowercase();
+        assert_eq!(end.is_ok(), ends_in_order, "{path}");
+        assert_eq!(response.contains("content-length"), has_length, "{path}");
+        assert!(!response.contains("content-encoding"), "{path}");
+        assert!(path != "/whole" || response.ends_with(&page().to_lowercase()));
     }
 }
