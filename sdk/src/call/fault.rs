@@ -22,6 +22,8 @@ pub(crate) enum Fault {
     Refused,
     /// The connection broke, or was closed by the endpoint.
     Connection,
+    /// The endpoint closed the connection, because this client pings too often.
+    Pings,
     /// The head of the response exceeds a limit of this client. A retry would fail in the same way.
     Response,
     /// The endpoint ended this request only.
@@ -81,7 +83,7 @@ impl Fault {
         match self {
             Self::Connection | Self::Stream | Self::Timeout => Some(Outcome::Failed),
             Self::Unreachable => Some(Outcome::ConnectFailed),
-            Self::Caller | Self::Refused | Self::Response => None,
+            Self::Caller | Self::Refused | Self::Pings | Self::Response => None,
         }
     }
 
@@ -89,7 +91,7 @@ impl Fault {
         match self {
             Self::Caller => Reason::Request,
             Self::Refused | Self::Unreachable => Reason::Connect,
-            Self::Connection | Self::Response | Self::Stream => Reason::Broken,
+            Self::Connection | Self::Pings | Self::Response | Self::Stream => Reason::Broken,
             Self::Timeout => Reason::Timeout,
         }
     }

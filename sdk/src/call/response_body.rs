@@ -232,9 +232,13 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
         let is_end_stream = this.is_end_stream();
 
         if let Some(judged) = &mut this.judged {
-            // A failed request body also breaks the response, which is not the endpoint's fault.
+            // A failed request body also breaks the response, and so do too many pings. Neither is
+            // the endpoint's fault.
             let is_error = matches!(frame, Poll::Ready(Some(Err(_))));
-            if is_error && this.upload.as_ref().is_some_and(Upload::has_failed) {
+            if is_error
+                && (this.upload.as_ref().is_some_and(Upload::has_failed)
+                    || this.connection.as_ref().is_some_and(C::has_ping_complaint))
+            {
                 judged.excuse();
             }
             judged.observe(&frame, is_end_stream);

@@ -494,7 +494,10 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         upload: Option<&Upload<B>>,
     ) -> Result<Response<Incoming>, SendFailure<B>> {
         connection.send(*request).await.map_err(|error| {
-            let fault = Fault::of(&error.cause, upload);
+            let fault = match Fault::of(&error.cause, upload) {
+                Fault::Connection if connection.has_ping_complaint() => Fault::Pings,
+                fault => fault,
+            };
             // Other requests that share the connection would fail in the same way.
             if matches!(fault, Fault::Refused | Fault::Connection) {
                 connection.retire();

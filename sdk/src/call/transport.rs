@@ -66,6 +66,11 @@ pub(crate) trait Connection: Send + Unpin + 'static {
     /// Returns whether the server may have closed the connection while it was idle.
     fn is_reused(&self) -> bool;
 
+    /// Returns whether the server has ended the connection because of its pings.
+    fn has_ping_complaint(&self) -> bool {
+        false
+    }
+
     /// Offers the connection to the next request.
     fn give_back(self);
 
@@ -86,6 +91,10 @@ impl<B: RequestBody> Connection for PooledConnection<EndpointKey, B> {
 
     fn is_reused(&self) -> bool {
         self.is_reused()
+    }
+
+    fn has_ping_complaint(&self) -> bool {
+        self.has_ping_complaint()
     }
 
     fn give_back(self) {

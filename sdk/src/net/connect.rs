@@ -10,8 +10,10 @@ use callboard_proto::condition;
 use callboard_proto::http2::STREAM_ERRORS_MAX;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 
 use super::dialer::{Dialer, Stream};
+use super::ping_complaint::Observed;
 use super::pool_settings::Ping;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
@@ -150,12 +152,22 @@ pub(super) async fn http2<B: RequestBody>(
     authority: &str,
     count: ConnectionCount,
     usage: Arc<Usage>,
-    ping: Ping,
+    pool_ping: &Arc<Mutex<Ping>>,
 ) -> Result<http2::SendRequest<ReplayBody<B>>, ConnectError> {
     // This enables TCP keepalive. The connection works without it, so a failure is only logged.
     if let Err(error) = stream.detect_dead_host() {
         tracing::debug!(authority, %error, "no TCP keepalive; only pings detect a dead host");
     }
+
+    let ping = *pool_ping.lock();
+    let stream = Observed::new(stream, {
+        let usage = Arc::clone(&usage);
+        let pool_ping = Arc::clone(pool_ping);
+        move || {
+            usage.note_ping_complaint();
+            pool_ping.lock().back_off(ping.interval);
+        }
+    });
 
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())

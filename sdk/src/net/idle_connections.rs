@@ -24,7 +24,7 @@ const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 pub(super) struct IdleConnections<K, B> {
     pub(super) settings: PoolSettings,
-    pub(super) ping: Ping,
+    pub(super) ping: Arc<Mutex<Ping>>,
     keys: Mutex<HashMap<K, KeyConnections<B>, BuildHasherDefault<KeyHasher>>>,
     // `strong_count - 1` is the number of open connections.
     open: Arc<()>,
@@ -126,7 +126,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         let dropped = CancellationToken::new();
         Self {
             settings,
-            ping,
+            ping: Arc::new(Mutex::new(ping)),
             keys: Mutex::default(),
             open: Arc::new(()),
             sweeping: AtomicBool::new(false),

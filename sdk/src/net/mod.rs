@@ -16,6 +16,7 @@ mod file_version;
 mod header_scan;
 mod hyper_error;
 mod idle_connections;
+mod ping_complaint;
 mod pool;
 mod pool_settings;
 mod pooled_connection;

@@ -229,7 +229,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             peer.authority,
             count,
             Arc::clone(&usage),
-            self.shared.ping,
+            &self.shared.ping,
         ))
         .await?;
         drop(pending_count);

@@ -114,6 +114,19 @@ impl Default for Ping {
 }
 
 impl Ping {
+    /// Doubles the interval of which a server has complained, as gRPC's clients do. Several
+    /// connections with that interval double it only once.
+    pub(super) fn back_off(&mut self, refused: Duration) {
+        let interval = refused.saturating_mul(2);
+        if interval > self.interval {
+            tracing::warn!(
+                ?interval,
+                "a server allows fewer pings; new connections ping less often"
+            );
+            self.interval = interval;
+        }
+    }
+
     /// Pings after `interval`, and waits as long for the acknowledgement, or the default time if that
     /// is shorter.
     pub(crate) fn every(interval: Duration) -> Self {

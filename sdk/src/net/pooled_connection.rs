@@ -120,6 +120,11 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
         }
     }
 
+    /// Returns whether the server has ended the connection because of its pings.
+    pub(crate) fn has_ping_complaint(&self) -> bool {
+        matches!(&self.sender, Sender::Http2 { stream, .. } if stream.has_ping_complaint())
+    }
+
     /// Returns the connection to the pool. Call it when the response has been read to its end.
     pub fn give_back(self) {
         if let Sender::Http1 {

@@ -50,6 +50,8 @@ pub(super) struct Usage {
     max: AtomicUsize,
     /// Whether the server refuses further streams.
     refuses: AtomicBool,
+    /// Whether the server ends the connection because of its pings.
+    has_ping_complaint: AtomicBool,
     /// Cancelled once `max` is set, or the connection has ended.
     pub(super) has_limit: CancellationToken,
     room: Arc<Notify>,
@@ -64,6 +66,7 @@ impl Usage {
             streams: AtomicU32::new(0),
             max: AtomicUsize::new(1),
             refuses: AtomicBool::new(false),
+            has_ping_complaint: AtomicBool::new(false),
             has_limit: CancellationToken::new(),
             room: Arc::clone(room),
         })
@@ -72,6 +75,11 @@ impl Usage {
     /// Sets the maximum number of streams.
     pub(super) fn limit(&self, max: usize) {
         self.max.store(max, Relaxed);
+    }
+
+    pub(super) fn note_ping_complaint(&self) {
+        self.has_ping_complaint.store(true, Relaxed);
+        self.refuses.store(true, Relaxed);
     }
 
     fn has_room(&self) -> bool {
@@ -87,6 +95,10 @@ impl Stream {
     fn begin(usage: &Arc<Usage>) -> Self {
         usage.streams.fetch_add(1, Relaxed);
         Self(Arc::clone(usage))
+    }
+
+    pub(super) fn has_ping_complaint(&self) -> bool {
+        self.0.has_ping_complaint.load(Relaxed)
     }
 
     /// Ends the use of the connection for further requests, because its server refuses them.

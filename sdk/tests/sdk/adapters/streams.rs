@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use http::{Request, Response};
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt;
@@ -129,6 +130,75 @@ async fn the_ping_of_the_client_finds_a_frozen_server() {
     let begun = Instant::now();
     let error = web.unwrap().get("/").await.unwrap_err();
     assert!(begun.elapsed() < MINUTE, "{:?}: {error}", begun.elapsed());
+}
+
+/// Serves one quiet call, and ends the connection at its first ping, as a gRPC server does at too
+/// many. The HTTP/2 libraries cannot send that frame.
+async fn refuse_pings(mut stream: DuplexStream, responds: bool) -> std::io::Result<()> {
+    stream.read_exact(&mut [0; 24]).await?;
+    stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await?;
+    loop {
+        let mut header = [0; 9];
+        stream.read_exact(&mut header).await?;
+        stream
+            .read_exact(&mut vec![0; usize::from(header[2])])
+            .await?;
+        match header[3] {
+            // HEADERS get the status 200.
+            1 if responds => stream.write_all(&[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x88]).await?,
+            6 => break,
+            _ => {}
+        }
+    }
+    stream
+        .write_all(&[0, 0, 22, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 11])
+        .await?;
+    stream.write_all(b"too_many_pings").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_pings_double_the_interval_and_do_not_count_against_the_instance() {
+    let registry = Registry::start();
+    registry.add("web", "web-1", 1);
+    let client = registry.builder().http2_ping(MINUTE / 2).build().unwrap();
+    let (pipes, mut listener) = memory();
+    tokio::spawn(async move {
+        for responds in [true, false, true] {
+            let (_, stream) = listener.accept().await.unwrap();
+            tokio::spawn(refuse_pings(stream, responds));
+        }
+    });
+
+    let mut settings = HttpSettings::default();
+    settings.pool.dialer = Dialer::Memory(pipes);
+    settings.pool.protocol = Protocol::Http2;
+    settings.response_timeout = None;
+    settings.retry.attempts_max = 1;
+    let web = client.http_with::<String>("web", Policy::default(), settings, Arc::default());
+    let web = web.unwrap();
+
+    for interval in [MINUTE / 2, MINUTE, 2 * MINUTE] {
+        let begun = Instant::now();
+        if let Ok(response) = web.get("/").await {
+            response.into_body().bytes().await.unwrap_err();
+        }
+        let lasted = begun.elapsed();
+        assert!(
+            (interval..interval + MINUTE / 6).contains(&lasted),
+            "{lasted:?}"
+        );
+    }
+    assert_eq!(
+        web.balancer()
+            .snapshot()
+            .members()
+            .into_iter()
+            .next()
+            .unwrap()
+            .stats()
+            .failures(),
+        0
+    );
 }
 
 #[tokio::test]
