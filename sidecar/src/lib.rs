@@ -11,8 +11,8 @@
 //!
 //! Each module imports only those before it.
 //!
-//! 1. `system`, `error`, `web_client`: what only Linux has; why the process did not start, or
-//!    stopped early; requests to servers outside the catalog.
+//! 1. `system`, `error`, `retry_after`: what only Linux has; why the process did not start, or
+//!    stopped early; the wait for which a server asks.
 //! 2. `config`: the settings, from flags, the environment and a file.
 //! 3. `outcome`: how a call ends, and the status for each kind of failure.
 //! 4. `ports`: listening sockets, which are bound, inherited, or handed to a new process.
@@ -55,12 +55,12 @@ mod listeners;
 mod outcome;
 mod ports;
 mod registration;
+mod retry_after;
 mod routing;
 mod server;
 mod system;
 mod telemetry;
 mod upstreams;
-mod web_client;
 mod worker;
 
 pub use config::{

@@ -105,6 +105,12 @@ pub const CONSUL_TEMPLATE: Tool = Tool::new(
     "consul-template",
     Source::GoModule("github.com/hashicorp/consul-template", "v0.41.1"),
 );
+/// Pebble, the CA that Let's Encrypt makes for tests, and its name server. Unlike the version of
+/// Debian, which the hosts of a `Site` run, it gives advice on renewal.
+pub const PEBBLE: Tool = Tool::new(
+    "pebble",
+    Source::GoModule("github.com/letsencrypt/pebble/v2/cmd/...", "v2.10.3"),
+);
 /// The conformance tests of HTTP/2, in the last version that Go can install.
 pub const H2SPEC: Tool = Tool::new(
     "h2spec",

@@ -3,17 +3,20 @@
 //! The rows hold private keys, so they have no history. Their names keep their case, as the rules
 //! of access control do.
 
+use std::sync::Arc;
+
 use callboard_proto::Index;
 
 use crate::command::{AcmeCommand, Outcome};
 use crate::state::{Change, Registry};
-use crate::table::AcmeRow;
+use crate::table::AcmeRows;
+use crate::table::stored::OneValue;
 use crate::topic::Topic;
 
 impl Registry {
-    /// The row of the edges with a name.
+    /// The rows of the edges with a name.
     #[must_use]
-    pub fn acme(&self, edge: &str) -> Option<&AcmeRow> {
+    pub fn acme(&self, edge: &str) -> Option<&AcmeRows> {
         self.acme.get(edge)
     }
 
@@ -24,16 +27,36 @@ impl Registry {
 
     pub(crate) fn apply_acme(&mut self, command: AcmeCommand, change: &mut Change<'_>) -> Outcome {
         match command {
-            AcmeCommand::Set { edge, body, cas } => {
-                let known = self.acme(&edge);
-                if known.map_or(Index::ZERO, |row| row.modified) != cas {
+            AcmeCommand::Put { edge, write } => {
+                let mut rows = self.acme(&edge).cloned().unwrap_or_default();
+                let present = rows.present(&write);
+                if present.modify_index() != write.row.modify_index() {
                     return Outcome::ConditionMet(false);
                 }
 
-                if known.is_none_or(|row| row.body != body) {
-                    let modified = change.touch(Topic::Acme(edge.clone()));
-                    self.acme.insert(edge, AcmeRow { body, modified });
+                if present != write.row {
+                    rows.modified = change.touch(Topic::Acme(edge.clone()));
+                    let of_ca = Arc::make_mut(&mut rows.state).entry(write.directory);
+                    of_ca.or_default().put(write.row, rows.modified);
+                    self.acme.insert(edge, rows);
                 }
+                Outcome::ConditionMet(true)
+            }
+            AcmeCommand::Set { edge, body, cas } => {
+                let known = self.acme(&edge);
+                if known.map_or(Index::ZERO, |rows| rows.modified) != cas {
+                    return Outcome::ConditionMet(false);
+                }
+                if known.is_some_and(|rows| OneValue::of(rows).body == body) {
+                    return Outcome::ConditionMet(true);
+                }
+
+                let modified = change.at;
+                let Ok(rows) = (OneValue { body, modified }).rows() else {
+                    return Outcome::ConditionMet(false);
+                };
+                change.touch(Topic::Acme(edge.clone()));
+                self.acme.insert(edge, rows);
                 Outcome::ConditionMet(true)
             }
             AcmeCommand::Delete { edge } => {
@@ -57,6 +80,8 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+    use callboard_proto::api::acme::{HostState, IssuedCertificate, Row, RowWrite};
+
     use super::*;
     use crate::command::{Command, Hidden};
     use crate::topic::ChangedTopics;
@@ -74,6 +99,61 @@ mod tests {
         }
     }
 
+    /// An empty chain stands for a host without a certificate.
+    fn put(host: &str, chain: &str, cas: u64) -> AcmeCommand {
+        let state = HostState {
+            certificate: (!chain.is_empty()).then(|| IssuedCertificate {
+                chain: chain.to_owned(),
+                ..IssuedCertificate::default()
+            }),
+            retry_at: 1,
+            modify_index: Index(cas),
+            ..HostState::default()
+        };
+        let write = Box::new(RowWrite {
+            directory: "ca".to_owned(),
+            row: Row::Host(host.to_owned(), Arc::new(state)),
+        });
+        let command = AcmeCommand::Put {
+            edge: "edge".into(),
+            write,
+        };
+        postcard::from_bytes(&postcard::to_stdvec(&command).expect("it encodes"))
+            .expect("it decodes")
+    }
+
+    #[test]
+    fn each_host_has_an_index_of_its_own() {
+        let mut registry = Registry::default();
+        assert!(apply(&mut registry, put("a", "first", 0)));
+        assert!(apply(&mut registry, put("b", "first", 0)));
+        assert!(!apply(&mut registry, put("a", "second", 0)));
+        assert!(!apply(&mut registry, put("a", "second", 2)));
+        assert!(apply(&mut registry, put("a", "second", 1)));
+    }
+
+    #[test]
+    fn a_restore_keeps_the_living_certificate_of_each_host_and_adds_the_others() {
+        let [mut saved, living] = [
+            [("a", "saved"), ("b", "saved"), ("c", "saved")],
+            [("a", "living"), ("b", ""), ("d", "living")],
+        ]
+        .map(|hosts| {
+            let mut registry = Registry::default();
+            for (host, chain) in hosts {
+                apply(&mut registry, put(host, chain, 0));
+            }
+            registry.acme("edge").unwrap().clone()
+        });
+
+        saved.keep(&living);
+        let hosts = saved.state["ca"].hosts.values();
+        let chains: Vec<_> = hosts
+            .map(|it| &it.certificate.as_ref().unwrap().chain)
+            .collect();
+        assert_eq!(chains, ["living", "saved", "saved", "living"]);
+    }
+
     fn checkpoint(registry: &Registry) -> Vec<u8> {
         let mut bytes = Vec::new();
         registry.write_to(&mut bytes).unwrap();
@@ -87,7 +167,7 @@ mod tests {
         assert!(!apply(&mut registry, set(r#"{"a":{}}"#, 0)));
         assert!(apply(&mut registry, set(r#"{"b":{}}"#, 1)));
 
-        let stored = registry.acme("edge").unwrap().read().unwrap();
+        let stored = registry.acme("edge").unwrap().for_edges();
         assert_eq!(stored.state.keys().collect::<Vec<_>>(), ["b"]);
         assert_eq!(stored.modify_index, Index(2));
         assert!(registry.acme("EDGE").is_none());
@@ -96,7 +176,8 @@ mod tests {
     #[test]
     fn a_checkpoint_keeps_the_row_until_it_is_deleted() {
         let mut registry = Registry::default();
-        apply(&mut registry, set("{}", 0));
+        apply(&mut registry, put("a", "first", 0));
+        apply(&mut registry, put("b", "second", 0));
         let read = Registry::read_from(&mut &checkpoint(&registry)[..]).unwrap();
         assert_eq!(read.acme, registry.acme);
 

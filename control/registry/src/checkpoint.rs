@@ -25,10 +25,11 @@ use crate::row::{CheckRow, DetailList, HasRows, InstanceRow};
 use crate::size::key_size;
 use crate::state::Registry;
 use crate::stored::checkpoint_parts::{OLDEST_FORMAT, Part};
+use crate::table::stored::OneValue;
 use crate::table::{
-    AclRows, AclTables, AcmeRow, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows,
-    CoordinateTable, DecisionRow, KvKey, LockDelay, MeshRows, MeshTable, QueryRow, RecentKeys,
-    ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable,
+    DecisionRow, KvKey, LockDelay, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows,
+    SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, which is [`CommonRows`] and each [`Part`].
@@ -409,7 +410,11 @@ impl Registry {
             &self.federation,
             Vec::from_iter(self.releases.rows.values().flatten()),
             &self.bridge,
-            Vec::from_iter(&self.acme),
+            Vec::from_iter(
+                self.acme
+                    .iter()
+                    .map(|(edge, rows)| (edge, OneValue::of(rows))),
+            ),
         );
         postcard::to_io(&parts, &mut to)?;
         Ok(())
@@ -504,8 +509,10 @@ impl Registry {
             registry.bridge = from.value()??;
         }
         if Part::Acme.is_in(format) {
-            let rows: Vec<(Text, AcmeRow)> = from.value()??;
-            registry.acme = rows.into_iter().collect();
+            for (edge, value) in from.value::<Vec<(Text, OneValue)>>()?? {
+                let rows = value.rows().map_err(CheckpointError::Inconsistent)?;
+                registry.acme.insert(edge, rows);
+            }
         }
 
         // The history is optional in every format, and one of an unknown format is ignored.

@@ -120,7 +120,7 @@ pub use size::SizeMeter;
 pub use state::Registry;
 pub use stored::OLDEST_PEER;
 pub use table::{
-    AcmeRow, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
+    AcmeRows, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
     LockDelay, QueryRow, ServiceRow, Spool, StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};

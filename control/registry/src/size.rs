@@ -47,7 +47,12 @@ impl SizeMeter {
         track(bytes, &mut seen.acl.roles, &now.acl.roles, encoded);
         track(bytes, &mut seen.acl.methods, &now.acl.methods, encoded);
         track(bytes, &mut seen.acl.rules, &now.acl.rules, encoded);
-        track(bytes, &mut seen.acme, &now.acme, encoded);
+        track(bytes, &mut seen.acme, &now.acme, |rows| {
+            let sizes = rows.state.values().map(|of_ca| {
+                encoded(&of_ca.account) + of_ca.hosts.values().map(encoded).sum::<u64>()
+            });
+            sizes.sum()
+        });
         *bytes
     }
 }
@@ -131,6 +136,9 @@ impl Registry {
             }
             // Certificates must be renewed at the quota too.
             Command::Acme(AcmeCommand::Set { edge, .. }) => self.acme(edge).is_none(),
+            Command::Acme(AcmeCommand::Put { edge, write }) => self
+                .acme(edge)
+                .is_none_or(|rows| rows.present(write).modify_index() == Index::ZERO),
             // Only a new or longer entry counts: deleting one of several intentions also writes the
             // entry, and must work at the quota.
             Command::ConfigSet { body, .. } => {

@@ -11,7 +11,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::PrimaryRow;
 use crate::row::{CheckRow, InstanceRow};
 use crate::table::{
-    AclTables, AcmeRow, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
+    AclTables, AcmeRows, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
     DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable, QueryTable, RecentKeys,
     ReleaseTable, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
@@ -57,7 +57,7 @@ pub struct Registry {
     pub(crate) federation: Federation,
     pub(crate) bridge: Option<Arc<BridgeRow>>,
     /// By the name of the edges.
-    pub(crate) acme: OrdMap<Text, AcmeRow>,
+    pub(crate) acme: OrdMap<Text, AcmeRows>,
     pub(crate) history: HistoryTable,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.

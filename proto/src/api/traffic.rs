@@ -172,6 +172,14 @@ pub enum OrderFailure {
     RateLimited,
     /// The CA does not respond, or has a fault of its own.
     CaAway,
+    /// A CAA record of the name forbids this CA.
+    Caa,
+    /// The CA waits for an action of the operator, such as accepting new terms.
+    ActionRequired,
+    /// The CA refuses the account or its email address.
+    Account,
+    /// The CA does not issue certificates for this name.
+    RejectedName,
     /// The CA refuses for another reason.
     #[default]
     #[serde(other)]

@@ -16,7 +16,7 @@ mod locks;
 mod groups;
 
 #[cfg(feature = "tls")]
-mod acme;
+pub(crate) mod acme;
 mod agent;
 mod base;
 mod call_source;

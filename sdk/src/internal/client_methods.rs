@@ -16,10 +16,12 @@ use crate::registry::ApiResponse;
 use crate::watch::declarations::Declarations;
 #[cfg(feature = "tls")]
 use {
+    crate::client::acme::AcmeCache,
     crate::config::ClientBuilder,
     crate::watch::{Value, WatchedValue},
     callboard_proto::Index,
-    callboard_proto::api::acme::{AcmeState, StoredAcme},
+    callboard_proto::api::acme::{RowWrite, RowWritten, StoredAcme},
+    callboard_proto::api::query::ReadOptions,
 };
 
 /// What the sidecar reports through its [`Client`], and how commands reach other servers.
@@ -115,38 +117,57 @@ impl ClientExt for Client {
 /// What an edge stores in the registry for ACME.
 #[cfg(feature = "tls")]
 pub trait AcmeExt {
-    /// Reads the state; none if the registry has no place for it.
-    fn acme_state(&self, edge: &str) -> impl Future<Output = Result<Option<StoredAcme>, Error>>;
-
-    /// Replaces the state if its index is still `cas`, and returns whether it was.
-    fn replace_acme_state(
+    /// Changes one row, if it still has the index that the write names.
+    fn write_acme_row(
         &self,
         edge: &str,
-        state: &AcmeState,
-        cas: Index,
-    ) -> impl Future<Output = Result<bool, Error>>;
+        write: &RowWrite,
+    ) -> impl Future<Output = Result<RowWritten, Error>>;
 
-    /// Watches the state, and keeps it in the cache.
+    /// Watches the state.
     fn watch_acme_state(&self, edge: &str) -> Result<WatchedValue<Value<StoredAcme>>, Error>;
+
+    /// Reads the responses to the challenges that the edges of a datacenter expect, and their index.
+    fn acme_challenges(
+        &self,
+        edge: &str,
+        options: &ReadOptions,
+    ) -> impl Future<Output = Result<(Vec<String>, Index), Error>>;
+
+    /// Opens the cache file, if there is a directory for it, and returns its content.
+    fn open_acme_cache(
+        &self,
+        edge: &str,
+    ) -> impl Future<Output = Option<(AcmeCache, Option<StoredAcme>)>>;
 }
 
 #[cfg(feature = "tls")]
 impl AcmeExt for Client {
-    fn acme_state(&self, edge: &str) -> impl Future<Output = Result<Option<StoredAcme>, Error>> {
-        self.acme_state(edge)
-    }
-
-    fn replace_acme_state(
+    fn write_acme_row(
         &self,
         edge: &str,
-        state: &AcmeState,
-        cas: Index,
-    ) -> impl Future<Output = Result<bool, Error>> {
-        self.replace_acme_state(edge, state, cas)
+        write: &RowWrite,
+    ) -> impl Future<Output = Result<RowWritten, Error>> {
+        self.write_acme_row(edge, write)
     }
 
     fn watch_acme_state(&self, edge: &str) -> Result<WatchedValue<Value<StoredAcme>>, Error> {
         self.watch_acme_state(edge)
+    }
+
+    fn acme_challenges(
+        &self,
+        edge: &str,
+        options: &ReadOptions,
+    ) -> impl Future<Output = Result<(Vec<String>, Index), Error>> {
+        self.acme_challenges(edge, options)
+    }
+
+    fn open_acme_cache(
+        &self,
+        edge: &str,
+    ) -> impl Future<Output = Option<(AcmeCache, Option<StoredAcme>)>> {
+        self.open_acme_cache(edge)
     }
 }
 

@@ -20,6 +20,8 @@ pub use server_methods::ContextExt;
 pub use server_methods::MeshExt;
 pub use server_methods::{InProcessCheckExt, LoadReporterExt, ServiceExt};
 
+#[cfg(feature = "tls")]
+pub use crate::client::acme::AcmeCache;
 #[cfg(feature = "testing")]
 pub use crate::client::traffic::simulated::SimulatedReporter;
 pub use crate::error::{Rejection, chain};
@@ -89,6 +91,8 @@ pub mod name {
 
 /// The connection pool, bodies and headers.
 pub mod net {
+    #[cfg(feature = "web")]
+    pub use crate::net::WebClient;
     pub use crate::net::{
         Bounds, Chunk, ConnectError, FileVersion, Pool, PooledConnection, ReplayBody, SendError,
         Stream, UpgradedStream, UploadStalled, discard, find_header, has_header, is_grpc,

@@ -37,6 +37,8 @@ mod upgraded;
 mod upload;
 #[cfg(feature = "tls")]
 mod verifier;
+#[cfg(feature = "web")]
+mod web_client;
 
 pub use address::Address;
 pub use bounded_file::{read_bounded, read_token};
@@ -76,3 +78,5 @@ pub(crate) use upload::Upload;
 pub use upload::UploadStalled;
 #[cfg(feature = "check")]
 pub(crate) use verifier::Verifier;
+#[cfg(feature = "web")]
+pub use web_client::WebClient;

@@ -148,6 +148,13 @@ impl Admin {
                 .as_ref()
                 .and_then(|edge| edge.borrow().unready.clone()),
         );
+        if self
+            .edge
+            .as_ref()
+            .is_some_and(|edge| edge.borrow().lacks_certificate)
+        {
+            reasons.push("the edge has no valid certificate".to_owned());
+        }
         reasons.extend(upstreams.iter().filter_map(|upstream| upstream.unready()));
         reasons
     }

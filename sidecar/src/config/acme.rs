@@ -25,6 +25,13 @@ pub(crate) struct AcmeConfig {
     pub(crate) ca_file: Option<PathBuf>,
 }
 
+impl AcmeConfig {
+    /// Returns whether the CA is the one whose rate limits are known.
+    pub(crate) fn is_lets_encrypt(&self) -> bool {
+        self.directory == LETS_ENCRYPT
+    }
+}
+
 impl EdgeLayer {
     /// Validates the settings of ACME, and fills in their defaults. Returns none without `acme`.
     pub(super) fn finish_acme(&self) -> Result<Option<AcmeConfig>, Error> {

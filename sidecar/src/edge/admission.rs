@@ -82,14 +82,17 @@ impl EdgePort {
         let path = path::normalize(request.uri().path())?;
 
         if let Some(acme) = &rules.acme
-            && let Some(proof) = acme.key_authorization(&host.name, &path.text)
+            && let Some(proof) = acme.key_authorization(&host.name, &path.text, || {
+                rules.routes.is_for_challenges(&host.name, &path.text)
+            })
         {
             return Err(Refusal::Challenge(proof));
         }
 
         let route = rules.routes.find(&host.name, &path.text);
         if is_health_check(&host, &path.text, route.is_some()) {
-            return Err(Refusal::HealthCheck);
+            let lacks_certificate = rules.acme.as_ref().is_some_and(|it| it.is_useless());
+            return Err(Refusal::HealthCheck { lacks_certificate });
         }
         let Some(route) = route else {
             return Err(Refusal::NoRoute(host.name));

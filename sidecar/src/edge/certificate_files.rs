@@ -188,7 +188,11 @@ impl Listing {
 
 impl Certificate {
     /// Reads a certificate that the CA at a URL has issued by ACME, or says why it is unusable.
-    pub(super) fn of_ca(url: &str, issued: &IssuedCertificate) -> Result<Certificate, String> {
+    pub(super) fn of_ca(
+        url: &str,
+        host: &str,
+        issued: &IssuedCertificate,
+    ) -> Result<Certificate, String> {
         let read = || {
             let file = PemFile::parse(format!("{}\n{}", issued.chain, issued.key.0).as_bytes())?;
             if file.chain.is_empty() {
@@ -206,7 +210,11 @@ impl Certificate {
             )?
             .ok_or(Fault::NoKey)
         };
-        read().map_err(|fault| fault.to_string())
+        let certificate = read().map_err(|fault| fault.to_string())?;
+        if !certificate.names.iter().any(|name| name == host) {
+            return Err(format!("it is not for {host}"));
+        }
+        Ok(certificate)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The certificates of the edge: chooses one for each handshake, and follows their files.
 //!
-//! A file that has become unusable leaves its earlier certificate in use. A file wins over a
-//! certificate from ACME.
+//! A file that has become unusable leaves its earlier certificate in use. Of two that are
+//! equally good, a file wins over a certificate from ACME.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,7 +18,7 @@ use rustls::server::{ClientHello, ProducesTickets, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 
-use super::acme::Served;
+use super::acme::{Hosts, Served};
 pub(crate) use super::certificate_files::Certificate;
 use super::certificate_files::{Contents, Listing};
 use super::plan::TlsVersions;
@@ -27,6 +27,9 @@ use crate::error::Error;
 
 /// The time between two looks at the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The CA is asked for a host this many seconds before its file expires, or a tenth of its life.
+const STAND_IN_BEFORE_S: i64 = 86_400;
 
 /// The certificates in one directory, and those from ACME.
 #[derive(Debug)]
@@ -78,14 +81,23 @@ impl Certificates {
         self.directory.as_deref()
     }
 
-    /// Returns the hosts for which a CA can issue a certificate, and for which no file has one.
-    pub(crate) fn hosts_for_acme<'a>(
-        &self,
-        hosts: impl Iterator<Item = &'a HostPattern>,
-    ) -> BTreeSet<String> {
-        let loaded = self.current.read();
-        let names = hosts.filter(|host| !loaded.covers(host));
-        names.filter_map(acme_name).map(str::to_owned).collect()
+    /// Returns the hosts for which a CA can issue a certificate, and which of them need one.
+    pub(crate) fn hosts_for_acme<'a>(&self, hosts: impl Iterator<Item = &'a HostPattern>) -> Hosts {
+        let loaded = Arc::clone(&self.current.read());
+        let now = now();
+        let mut hosts = hosts.peekable();
+        let has_routes = hosts.peek().is_some();
+
+        let all: BTreeSet<String> = hosts.filter_map(acme_name).map(str::to_owned).collect();
+        let wanted = all
+            .iter()
+            .filter(|host| !loaded.candidates(host).any(|it| lasts(it, now)));
+        Hosts {
+            wanted: wanted.cloned().collect(),
+            all,
+            has_valid_file: loaded.all.iter().any(|it| is_valid(it, now)),
+            has_routes,
+        }
     }
 
     /// Returns the TLS settings of a port. With `speaks_http`, it offers HTTP/2.
@@ -116,8 +128,34 @@ impl Certificates {
     /// chosen. One that a later one has replaced for all its names is left out.
     pub(crate) fn in_use(&self) -> Vec<(String, Arc<Certificate>)> {
         let mut all = self.files_in_use();
-        all.extend(self.acme.iter().flat_map(|acme| acme.certificates()));
+        let now = now();
+        let issued = self.acme.iter().flat_map(|acme| acme.certificates());
+        all.extend(issued.filter(|(name, issued)| {
+            let chosen = self.choose(Some(name), |_| true, now);
+            chosen.is_some_and(|it| Arc::ptr_eq(&it, issued))
+        }));
         all
+    }
+
+    /// Chooses the certificate for a name, among those that the client `accepts`. A client that
+    /// names no host or an unknown one gets the first, and can then tell its user what is wrong.
+    fn choose(
+        &self,
+        name: Option<&str>,
+        accepts: impl Fn(&Certificate) -> bool,
+        now: i64,
+    ) -> Option<Arc<Certificate>> {
+        let loaded = Arc::clone(&self.current.read());
+        let acme = self.acme.as_deref();
+        let best_for = |name: &str| {
+            let issued = acme.and_then(|acme| acme.certificate(name));
+            let candidates = loaded.candidates(name).chain(&issued);
+            best(candidates.filter(|it| accepts(it)), now).cloned()
+        };
+
+        name.and_then(best_for)
+            .or_else(|| best_for(&loaded.all.first()?.names[0]))
+            .or_else(|| acme?.first(|it| is_valid(it, now) && accepts(it)))
     }
 
     fn files_in_use(&self) -> Vec<(String, Arc<Certificate>)> {
@@ -155,10 +193,23 @@ impl Certificates {
         let loaded = Arc::clone(&self.current.read());
         let mut warnings = BTreeSet::new();
 
-        for host in hosts.filter(|host| !loaded.covers(host)) {
+        let hosts = Vec::from_iter(hosts);
+        for host in hosts.iter().filter(|host| !loaded.covers(host)) {
             warnings.extend(self.lack_of_file(host, &loaded));
         }
-        for (name, certificate) in self.files_in_use() {
+        // Any certificate serves such a pattern, but then there must be one.
+        let is_open =
+            |host: &&&HostPattern| matches!(host, HostPattern::Any | HostPattern::Prefix(_));
+        if self.acme.is_some()
+            && loaded.all.is_empty()
+            && hosts.iter().all(|host| acme_name(host).is_none())
+            && let Some(host) = hosts.iter().find(is_open)
+        {
+            warnings.insert(format!(
+                "--acme orders nothing for the host {host}; give the routes exact names, or use --cert-dir"
+            ));
+        }
+        for (name, certificate) in self.in_use() {
             let file = certificate.path.display();
             if certificate.lacks_chain {
                 let issuer = &certificate.issuer;
@@ -381,20 +432,6 @@ impl Loaded {
             HostPattern::Prefix(_) | HostPattern::Any => true,
         }
     }
-
-    /// Chooses the certificate for a name, among those that the client `accepts`. A client that
-    /// names no host or an unknown one gets the first, and can then tell its user what is wrong.
-    fn choose(
-        &self,
-        name: Option<&str>,
-        accepts: impl Fn(&Certificate) -> bool,
-        now: i64,
-    ) -> Option<&Arc<Certificate>> {
-        let best_for = |name: &str| best(self.candidates(name).filter(|it| accepts(it)), now);
-
-        name.and_then(best_for)
-            .or_else(|| best_for(&self.all.first()?.names[0]))
-    }
 }
 
 /// Returns the first of the candidates that clients accept most likely.
@@ -405,24 +442,22 @@ fn best<'a>(
     candidates.min_by_key(|it| (!is_valid(it, now), it.is_self_signed))
 }
 
-fn is_valid(certificate: &Certificate, now: i64) -> bool {
+/// Returns whether a certificate is valid, and leaves the time to get another from a CA.
+fn lasts(certificate: &Certificate, now: i64) -> bool {
+    let lifetime = certificate.not_after - certificate.not_before;
+    is_valid(certificate, now) && now < certificate.not_after - STAND_IN_BEFORE_S.min(lifetime / 10)
+}
+
+pub(super) fn is_valid(certificate: &Certificate, now: i64) -> bool {
     (certificate.not_before..certificate.not_after).contains(&now)
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // ACME has only the hosts without a file.
         let name = hello.server_name().map(|name| name.trim_end_matches('.'));
-        if let (Some(acme), Some(name)) = (&self.acme, name)
-            && let Some(issued) = acme.certificate(name)
-        {
-            return Some(Arc::clone(&issued.key));
-        }
-
-        let loaded = Arc::clone(&self.current.read());
         let schemes = hello.signature_schemes();
         let accepts = |it: &Certificate| it.key.key.choose_scheme(schemes).is_some();
-        let chosen = loaded.choose(name, accepts, now())?;
+        let chosen = self.choose(name, accepts, now())?;
         Some(Arc::clone(&chosen.key))
     }
 }

@@ -29,7 +29,7 @@ pub(crate) enum Refusal {
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     #[error("the request is a health check of the edge itself")]
-    HealthCheck,
+    HealthCheck { lacks_certificate: bool },
     #[error("the route redirects")]
     Redirect(HeaderValue),
     #[error("the request is a challenge of the CA")]
@@ -46,7 +46,9 @@ impl Refusal {
         let failure = match self {
             Refusal::Redirect(location) => return redirect(location),
             Refusal::Challenge(proof) => return Response::new(ResponseBody::text(proof.into())),
-            Refusal::HealthCheck => return readiness(client),
+            Refusal::HealthCheck { lacks_certificate } => {
+                return readiness(client, lacks_certificate);
+            }
             Refusal::Target(_) | Refusal::Path(_) | Refusal::Connect => Failure::BadRequest,
             Refusal::NoRoute(_) => Failure::NoRoute,
             Refusal::OverLimit(_) => Failure::RateLimited,
@@ -73,11 +75,16 @@ impl Refusal {
     }
 }
 
-/// An edge with an open port has its routes, so only a drain makes it unready.
-fn readiness(client: &Client) -> Response<ResponseBody> {
+/// An edge with an open port has its routes, so only a drain or the lack of any certificate makes it
+/// unready.
+fn readiness(client: &Client, lacks_certificate: bool) -> Response<ResponseBody> {
     let worker = &client.worker;
     if worker.draining.load(Relaxed) && !worker.replaced.load(Relaxed) {
         return Failure::Closing.local_reply(ReplyFormat::Http, "the edge is shutting down");
+    }
+    if lacks_certificate {
+        return Failure::NoEndpoint
+            .local_reply(ReplyFormat::Http, "the edge has no valid certificate");
     }
     Response::new(ResponseBody::text("the edge is ready\n".into()))
 }

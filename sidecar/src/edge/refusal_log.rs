@@ -37,7 +37,7 @@ impl RefusalLog {
     pub(super) fn add(&self, refusal: &Refusal) {
         let Period { counts, hosts, .. } = &mut self.0.lock()[0];
         match refusal {
-            Refusal::HealthCheck | Refusal::Redirect(_) | Refusal::Challenge(_) => {}
+            Refusal::HealthCheck { .. } | Refusal::Redirect(_) | Refusal::Challenge(_) => {}
             Refusal::Target(_) | Refusal::Path(_) | Refusal::Connect => counts.malformed += 1,
             Refusal::OverLimit(_) => counts.over_limit += 1,
             Refusal::NoRoute(host) => {

@@ -61,6 +61,16 @@ impl<T> RouteTable<T> {
 
     /// `host` is in lower case and has no port, and `path` is normalized.
     pub(super) fn find(&self, host: &str, path: &str) -> Option<&T> {
+        self.find_row(host, path).map(|row| &row.route)
+    }
+
+    /// Returns whether a request takes a route that is just for challenges.
+    pub(super) fn is_for_challenges(&self, host: &str, path: &str) -> bool {
+        self.find_row(host, path)
+            .is_some_and(|row| is_acme_challenge(&row.path))
+    }
+
+    fn find_row(&self, host: &str, path: &str) -> Option<&Row<T>> {
         let exact = self.exact.get(host).into_iter().flatten();
         let wildcards = self.wildcards.iter().filter(|row| takes(&row.host, host));
         let mut rows = exact
@@ -71,9 +81,9 @@ impl<T> RouteTable<T> {
         if is_acme_challenge(path)
             && let Some(row) = rows.clone().find(|row| is_acme_challenge(&row.path))
         {
-            return Some(&row.route);
+            return Some(row);
         }
-        rows.next().map(|row| &row.route)
+        rows.next()
     }
 
     pub(super) fn routes(&self) -> impl Iterator<Item = &T> {

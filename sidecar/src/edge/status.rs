@@ -10,6 +10,8 @@ use super::certificates::Certificate;
 pub(crate) struct EdgeStatus {
     /// Why it has no routes.
     pub(crate) unready: Option<String>,
+    /// Whether it uses ACME, and has routes with TLS but no valid certificate.
+    pub(crate) lacks_certificate: bool,
     /// The certificates in use, each with a name for which it is chosen.
     pub(crate) certificates: Vec<(String, Arc<Certificate>)>,
     /// The files and the entry that it cannot use, each with the reason.

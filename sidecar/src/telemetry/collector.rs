@@ -5,17 +5,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::call::Backoff;
-use callboard::http::TlsOptions;
+use callboard::http::{Tls, TlsOptions};
+use callboard::internal::net::WebClient;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode, Uri};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::web_client::{WebClient, retry_after};
+use crate::retry_after::retry_after;
 
 /// How long the collector may take for one attempt.
 pub(super) const SEND_MAX: Duration = Duration::from_secs(5);
+/// The part of that in which its addresses are tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size of a response that is read, in bytes.
+const RESPONSE_MAX: usize = 64 * 1024;
 /// How long a batch is retried.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// How long the body of a response may take.
@@ -34,8 +39,8 @@ pub(super) struct Collector {
 impl Collector {
     /// With `https`, the CAs of the system are trusted.
     pub(super) fn new(uri: Uri) -> Result<Collector, callboard::Error> {
-        let tls = (uri.scheme_str() == Some("https")).then(TlsOptions::default);
-        let client = WebClient::new(tls.as_ref(), SEND_MAX)?;
+        let tls = (uri.scheme_str() == Some("https")).then(|| Tls::new(&TlsOptions::default()));
+        let client = WebClient::new(tls.transpose()?, CONNECT_TIMEOUT);
         Ok(Collector { uri, client })
     }
 }
@@ -143,7 +148,8 @@ async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<By
     let path = format!("{}/v1/traces", uri.path().trim_end_matches('/'));
     url.path_and_query = Some(path.parse()?);
     let request = Request::post(Uri::from_parts(url)?).header(CONTENT_TYPE, "application/json");
-    let response = client.send(request.body(batch)?, BODY_TIMEOUT).await?;
+    let sending = client.send(request.body(batch)?, RESPONSE_MAX, BODY_TIMEOUT);
+    let response = sending.await.map_err(anyhow::Error::from_boxed)?;
 
     // The status counts even if the body cannot be read: an accepted batch must not be sent twice.
     Ok(response.map(Result::unwrap_or_default))

@@ -31,14 +31,22 @@ pub(super) fn command(control: SocketAddr, pebble: &Pebble) -> Command {
         ])
         .arg("--acme-ca-file")
         .arg(pebble.api_certificate());
+    for variable in ["https_proxy", "all_proxy", "no_proxy"] {
+        command
+            .env_remove(variable)
+            .env_remove(variable.to_uppercase());
+    }
     command
 }
 
 impl Edge {
     /// Starts an edge with a route from `shop.test` to `web`.
     pub(super) fn start(control: SocketAddr, pebble: &Pebble, flags: &[&str]) -> Edge {
+        Edge::start_with(command(control, pebble), flags)
+    }
+
+    pub(super) fn start_with(mut command: Command, flags: &[&str]) -> Edge {
         let [https, http] = [free_port(), free_port()];
-        let mut command = command(control, pebble);
         command
             .args([
                 "--listen",
@@ -64,8 +72,13 @@ impl Edge {
         serial.unwrap_or_else(|| panic!("no HTTPS for {host}: {}", self.process.stderr()))
     }
 
+    /// Its port without TLS.
+    pub(super) fn plain(&self) -> Http {
+        Http::new(SocketAddr::from((Ipv4Addr::LOCALHOST, self.http)))
+    }
+
     pub(super) fn until_it_answers_challenges(&self) {
-        let port = Http::new(SocketAddr::from((Ipv4Addr::LOCALHOST, self.http)));
+        let port = self.plain();
         let request = b"GET /.well-known/acme-challenge/x HTTP/1.1\r\nhost: shop.test\r\n\r\n";
         wait::until_true("a response to a challenge", LIMIT, || {
             port.raw(request, LIMIT)

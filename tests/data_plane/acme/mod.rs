@@ -2,8 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
 mod edge;
+mod front;
 mod pebble;
+mod recovery;
+mod serving;
 mod stored;
+mod way_out;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -239,27 +243,43 @@ fn a_refused_order_is_explained_and_no_other_edge_repeats_it_early() {
 
 #[test]
 #[ignore = "needs Pebble: cargo verify"]
-fn a_certificate_that_does_not_fit_is_named_and_fetched_again_later() {
+fn many_hosts_with_long_chains_are_served_after_a_trial_with_another_ca() {
+    const HOSTS: usize = 110;
     let node = Node::dev();
     let _web = start_web(node.http);
     let pebble = Pebble::start(SIX_DAYS);
 
-    // The state of another CA leaves room for an account and an order, but not for a certificate.
-    let filler = "x".repeat(512 * 1024 - 1_500);
-    let other = json!({"other": {"Claim": {"Holder": filler, "Until": 0}}});
-    node.http.put_json("/v1/acme/state/edge", &other);
-    let edge = Edge::start(node.http.address, &pebble, &[]);
+    // The trial has left more than one write can carry, and a host whose certificate has expired.
+    for (host, not_after) in [
+        ("a.test", i64::from(u32::MAX)),
+        ("b.test", i64::from(u32::MAX)),
+        ("old.test", 1),
+    ] {
+        let state = json!({"Certificate": {"Chain": "x".repeat(300_000), "NotAfter": not_after}});
+        let write = json!({"Directory": "staging", "Row": {"Host": [host, state]}});
+        node.http.put_json("/v1/acme/row/edge", &write);
+    }
+    let routes = Vec::from_iter((1..HOSTS).map(|it| format!("--route=h{it}.test=web")));
+    let edge = Edge::start(
+        node.http.address,
+        &pebble,
+        &Vec::from_iter(routes.iter().map(String::as_str)),
+    );
     pebble.door.lead_to(edge.http);
-    let _problem = until_listed(node.http, "edge", "a certificate cannot be ordered");
 
-    wait::until_true("room in the state", LIMIT, || {
-        let mut stored = node.http.get("/v1/acme/state/edge").ok().json();
-        stored["State"].as_object_mut().unwrap().remove("other");
-        let path = format!("/v1/acme/state/edge?cas={}", stored["ModifyIndex"]);
-        node.http.put(&path, stored["State"].to_string()).json() == json!(true)
-    });
+    for number in 1..HOSTS {
+        edge.until_served(&format!("h{number}.test"), &pebble);
+    }
     edge.until_served("shop.test", &pebble);
-    assert_eq!(pebble.orders(), 1);
+    assert_eq!((pebble.accounts(), pebble.orders()), (1, HOSTS));
+    wait::until_true("the expired host to be forgotten", LIMIT, || {
+        let stored = node.http.get("/v1/acme/state/edge").ok().json();
+        stored["State"]["staging"]["Hosts"]
+            .as_object()
+            .unwrap()
+            .len()
+            == 2
+    });
 }
 
 #[test]

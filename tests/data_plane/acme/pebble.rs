@@ -10,15 +10,20 @@ use std::thread;
 
 use callboard_tests::port::free_port;
 use callboard_tests::process::{Process, succeed};
-use callboard_tests::{needs, wait};
+use callboard_tests::{tools, wait};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::LIMIT;
 
+/// A second name in the certificate of its directory. No name server knows it.
+pub(super) const NAME: &str = "ca.test";
+
 pub(super) struct Pebble {
     folder: TempDir,
-    port: u16,
+    pub(super) port: u16,
+    /// The URL that edges get for its directory.
+    pub(super) url: String,
     management_port: u16,
     dns_port: u16,
     process: Option<Process>,
@@ -37,7 +42,8 @@ impl Pebble {
 
     pub(super) fn stopped(lifetime_s: u32) -> Pebble {
         let folder = tempfile::tempdir().unwrap();
-        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let own =
+            rcgen::generate_simple_self_signed(["127.0.0.1", NAME].map(str::to_owned)).unwrap();
         let write = |name: &str, text: String| std::fs::write(folder.path().join(name), text);
         write("api.crt", own.cert.pem()).unwrap();
         write("api.key", own.signing_key.serialize_pem()).unwrap();
@@ -50,19 +56,26 @@ impl Pebble {
             "certificate": "api.crt",
             "privateKey": "api.key",
             "httpPort": door.port,
-            "certificateValidityPeriod": lifetime_s,
+            "profiles": {"default": {"validityPeriod": lifetime_s}},
         }});
         write("pebble.json", config.to_string()).unwrap();
 
-        let mut name_server = Command::new(needs::program("pebble-challtestsrv"));
+        let mut name_server = Command::new(tools::PEBBLE.file("bin/pebble-challtestsrv"));
         name_server
-            .args(["-http01=", "-https01=", "-tlsalpn01=", "-defaultIPv6="])
+            .args([
+                "-http01=",
+                "-https01=",
+                "-tlsalpn01=",
+                "-doh=",
+                "-defaultIPv6=",
+            ])
             .arg("-management=127.0.0.1:0")
-            .arg(format!("-dns01=127.0.0.1:{dns_port}"));
+            .arg(format!("-dnsserver=127.0.0.1:{dns_port}"));
         Pebble {
             _name_server: Process::start(&mut name_server),
             folder,
             port,
+            url: format!("https://127.0.0.1:{port}/dir"),
             management_port,
             dns_port,
             process: None,
@@ -72,24 +85,34 @@ impl Pebble {
 
     /// Starts it with a new root, and without any account.
     pub(super) fn run(&mut self) {
-        let mut command = Command::new(needs::program("pebble"));
+        let mut command = Command::new(tools::PEBBLE.program());
         command
             .current_dir(self.folder.path())
             .args(["-strict", "-config=pebble.json"])
             .arg(format!("-dnsserver=127.0.0.1:{}", self.dns_port))
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_AUTHZREUSE", "0")
+            .env("PEBBLE_CHAIN_LENGTH", "3")
             .env("PEBBLE_WFE_NONCEREJECT", "10");
         self.process = Some(Process::start(&mut command));
 
         for port in [self.port, self.management_port, self.dns_port] {
             wait::until_true("a port of Pebble", LIMIT, || connect(port).is_ok());
         }
-        let url = format!("https://127.0.0.1:{}/roots/0", self.management_port);
+        std::fs::write(self.root(), self.manage("/roots/0", &[])).unwrap();
+    }
+
+    /// Sends a request to its port for tests, with further arguments of curl.
+    pub(super) fn manage(&self, path: &str, arguments: &[&str]) -> String {
+        self.curl(self.management_port, path, &[&["-f"], arguments].concat())
+    }
+
+    pub(super) fn curl(&self, port: u16, path: &str, arguments: &[&str]) -> String {
+        let url = format!("https://127.0.0.1:{port}{path}");
         let mut curl = Command::new("curl");
-        curl.args(["-sf", "--noproxy", "*", &url, "--cacert"])
+        curl.args(["-s", "--noproxy", "*", &url, "--cacert"])
             .arg(self.api_certificate());
-        std::fs::write(self.root(), succeed(&mut curl)).unwrap();
+        succeed(curl.args(arguments))
     }
 
     pub(super) fn kill(&mut self) {
@@ -97,12 +120,16 @@ impl Pebble {
     }
 
     pub(super) fn directory(&self) -> String {
-        format!("https://127.0.0.1:{}/dir", self.port)
+        self.url.clone()
     }
 
     /// The certificate with which it serves its directory.
     pub(super) fn api_certificate(&self) -> PathBuf {
         self.folder.path().join("api.crt")
+    }
+
+    pub(super) fn api_key(&self) -> PathBuf {
+        self.folder.path().join("api.key")
     }
 
     /// The root of the certificates that it issues.
@@ -182,7 +209,7 @@ impl Drop for Door {
     }
 }
 
-fn connect(port: u16) -> std::io::Result<TcpStream> {
+pub(super) fn connect(port: u16) -> std::io::Result<TcpStream> {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port))
 }
 
@@ -191,14 +218,20 @@ fn pass_on(visitor: &TcpStream, state: &DoorState) -> std::io::Result<()> {
     let target = wait::within(LIMIT, || {
         Some(state.target.load(SeqCst)).filter(|it| *it != 0)
     });
-    let target = connect(target.ok_or(std::io::ErrorKind::TimedOut)?)?;
+    join(
+        visitor,
+        &connect(target.ok_or(std::io::ErrorKind::TimedOut)?)?,
+    )
+}
 
+/// Copies the bytes of two connections to each other.
+pub(super) fn join(visitor: &TcpStream, target: &TcpStream) -> std::io::Result<()> {
     let copy = |mut from: &TcpStream, mut to: &TcpStream| {
         std::io::copy(&mut from, &mut to)?;
         to.shutdown(Shutdown::Write)
     };
     thread::scope(|scope| {
-        scope.spawn(|| copy(visitor, &target));
-        copy(&target, visitor)
+        scope.spawn(|| copy(visitor, target));
+        copy(target, visitor)
     })
 }

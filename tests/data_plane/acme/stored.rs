@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use callboard_tests::member::{Member, bootstrapped, wait_for_leader};
+use callboard_tests::node::Node;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use callboard_tests::stored::{Fixture, since};
@@ -13,7 +14,7 @@ use callboard_tests::{binaries, wait};
 use serde_json::json;
 
 use super::pebble::Pebble;
-use super::{LIMIT, edge};
+use super::{LIMIT, SIX_DAYS, edge, start_web, stored_host};
 
 const TWENTY_YEARS: u32 = 20 * 365 * 86_400;
 
@@ -28,19 +29,71 @@ fn a_stored_certificate_is_served_without_an_order() {
         let upgraded = bootstrapped("s1", fixture.path());
         let restored = bootstrapped("s2", fixture.path());
         restored.put("/v1/snapshot", &fixture.read("snapshot"));
+        let empty = Node::dev();
         let absent = SocketAddr::from(([127, 0, 0, 1], free_port()));
 
         for (registry, cache) in [
             (upgraded.http.address, "empty-1"),
             (restored.http.address, "empty-2"),
             (absent, "cache"),
+            (empty.http.address, "cache"),
         ] {
             let mut command = edge_command(&binaries::sidecar(), &fixture, registry, directory);
             command.arg("--cache-dir").arg(fixture.path().join(cache));
-            let (_edge, serial) = until_served(&mut command, &fixture, free_port());
+            let (edge, serial) = until_served(&mut command, &fixture, free_port());
             assert_eq!(serial, expected["serial"], "{cache}");
+
+            // Only a host that needs no order gets as far as the request for advice.
+            wait::until_true("a request for advice", LIMIT, || {
+                registry == absent || edge.stderr().contains("could not ask the CA when to renew")
+            });
+        }
+
+        for registry in [upgraded.http, empty.http] {
+            let state = registry.get("/v1/acme/state/edge").ok().json();
+            let host = &state["State"][directory]["Hosts"]["shop.test"];
+            assert!(host["Certificate"].is_object() && host["Failure"].is_null());
         }
     }
+}
+
+#[test]
+#[ignore = "needs Pebble: cargo verify"]
+fn an_edge_that_writes_all_rows_as_one_value_works_beside_a_new_one() {
+    let node = Node::dev();
+    let _web = start_web(node.http);
+    let pebble = Pebble::start(SIX_DAYS);
+    let directory = pebble.directory();
+    let read = || node.http.get("/v1/acme/state/edge").ok().json();
+
+    // While the new edge orders, the other finds the claim on all rows taken.
+    let new = edge::Edge::start(node.http.address, &pebble, &[]);
+    pebble.door.until_visited();
+    assert!(read()["State"][&directory]["Claim"]["Until"].is_i64());
+    pebble.door.lead_to(new.http);
+    let serial = new.until_served("shop.test", &pebble);
+
+    // The other takes the claim, stores an order without its token, and drops the newer fields.
+    wait::until_true("the write of the whole value", LIMIT, || {
+        let stored = read();
+        let state = &stored["State"][&directory];
+        let host = json!({
+            "Certificate": state["Hosts"]["shop.test"]["Certificate"],
+            "Order": {"Url": "unknown", "Key": ""},
+        });
+        let claim = json!({"Holder": "other", "Until": 0});
+        let whole =
+            json!({"Account": state["Account"], "Claim": claim, "Hosts": {"shop.test": host}});
+        let path = format!("/v1/acme/state/edge?cas={}", stored["ModifyIndex"]);
+        node.http
+            .put(&path, json!({&directory: whole}).to_string())
+            .json()
+            == json!(true)
+    });
+    new.until_it_answers_challenges();
+    assert_eq!(new.visit("shop.test", &pebble.root()), Ok(serial));
+    assert!(stored_host(node.http, &pebble)["ModifyIndex"].as_u64() > Some(0));
+    assert_eq!(pebble.orders(), 1);
 }
 
 fn record(fixture: &Fixture) {

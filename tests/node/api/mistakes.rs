@@ -137,6 +137,7 @@ fn every_write_refuses_or_names_a_misspelt_field() {
     assert_eq!(
         free,
         [
+            "/v1/acme/row/",
             "/v1/acme/state/",
             "/v1/agent/certificate",
             "/v1/event/fire/",

@@ -311,6 +311,8 @@ mod tests {
             [
                 "GET /v1/acme/state/ gives",
                 "PUT /v1/acme/state/ takes",
+                "PUT /v1/acme/row/ takes",
+                "PUT /v1/acme/row/ gives",
                 "GET /v1/operator/bridge/row/ gives",
                 "PUT /v1/operator/bridge/change takes",
                 "PUT /v1/operator/bridge/errand takes",

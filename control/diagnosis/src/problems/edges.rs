@@ -109,7 +109,8 @@ fn describe_order(order: &FailedOrder, now: i64) -> (String, &'static str) {
         ),
         OrderFailure::WrongResponse => (
             "the name leads to another server",
-            "let all A and AAAA records of the name lead to these edges",
+            "let all A and AAAA records of the name lead to edges of this name, here or in linked \
+             datacenters",
         ),
         OrderFailure::RateLimited => (
             "a rate limit of the CA is reached",
@@ -117,11 +118,28 @@ fn describe_order(order: &FailedOrder, now: i64) -> (String, &'static str) {
         ),
         OrderFailure::CaAway => (
             "the CA is not available",
-            "check that the edges reach --acme-directory, and trust its certificate",
+            "wait if the CA has an outage; otherwise check that the edges reach --acme-directory, \
+             by HTTPS_PROXY if need be, and trust its certificate",
+        ),
+        OrderFailure::Caa => (
+            "a CAA record forbids this CA",
+            "allow the CA in the CAA records of the name and of its parents",
+        ),
+        OrderFailure::ActionRequired => (
+            "the CA waits for you",
+            "do what the CA asks, such as accepting its new terms",
+        ),
+        OrderFailure::Account => (
+            "the CA refuses the account",
+            "check the address in --acme, and that the CA needs no external account binding",
+        ),
+        OrderFailure::RejectedName => (
+            "the CA refuses the name",
+            "correct the host in the route, or put a certificate for it into --cert-dir",
         ),
         _ => (
             "the CA refuses",
-            "correct the host in the route, or put a certificate for it into --cert-dir",
+            "see the CA's words; meanwhile a certificate in --cert-dir serves the host",
         ),
     };
 

@@ -6,19 +6,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard::ClientBuilder;
-use callboard::http::{Dialer, Tls};
+use bytes::Bytes;
+use callboard::http::Tls;
 use callboard::internal::chain;
+use callboard::internal::net::WebClient;
 use callboard_cluster::acl::login::{Claims, JwksUrl, JwtMethod, LoginError, PublicKeys};
 use callboard_cluster::acl::now;
-use http::{Method, Uri};
+use http::{Request, Uri};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 
 /// The time limit of a fetch.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// The part of it in which the addresses of the server are tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size of a response, in bytes.
+const RESPONSE_MAX: usize = 4 << 20;
 /// How long fetched keys are trusted without asking again.
 const FRESH_FOR: Duration = Duration::from_secs(60);
 /// The shortest time between two fetches of one URL.
@@ -176,23 +181,23 @@ fn parse(url: &str) -> Result<(String, String), String> {
 
 async fn fetch(source: &JwksUrl) -> Result<PublicKeys, String> {
     let (server, target) = parse(&source.url)?;
-    let mut builder = ClientBuilder::default()
-        .watch_thread(false)
-        .request_timeout(TIMEOUT);
-    if server.starts_with("https:") {
-        let tls = Tls::from_pem(source.ca.as_deref(), None, None).map_err(|error| chain(&error))?;
-        builder = builder.dialer(Dialer::Tls(tls));
-    }
-    let client = builder.server(server).build();
-    let client = client.map_err(|error| chain(&error))?;
+    let is_https = server.starts_with("https:");
+    let tls = is_https.then(|| Tls::from_pem(source.ca.as_deref(), None, None));
+    let client = WebClient::new(
+        tls.transpose().map_err(|error| chain(&error))?,
+        CONNECT_TIMEOUT,
+    );
+    let request = Request::get(server + &target).body(Bytes::new());
+    let request = request.map_err(|error| chain(&error))?;
 
-    let response = client.raw().request(Method::GET, &target, "").await;
-    let response = response.map_err(|error| chain(&error))?;
+    let response = timeout(TIMEOUT, client.send(request, RESPONSE_MAX, TIMEOUT)).await;
+    let response = response.map_err(|_elapsed| format!("no response within {TIMEOUT:?}"))?;
+    let response = response.map_err(|error| chain(&*error))?;
     // The body stays out of the reason, which a caller without a token gets.
-    if !response.status.is_success() {
-        return Err(format!("status {}", response.status));
+    if !response.status().is_success() {
+        return Err(format!("status {}", response.status()));
     }
-    PublicKeys::from_key_set(&response.body)
+    PublicKeys::from_key_set(&response.into_body().map_err(|error| chain(&*error))?)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Changes of what edges share to get certificates by ACME.
 
 use callboard_proto::Index;
+use callboard_proto::api::acme::RowWrite;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,7 @@ use super::connect::Hidden;
 /// A change of the state of the edges with one name. Its outcome is whether it took effect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum AcmeCommand {
-    /// Replaces the state.
+    /// Replaces all rows: see `table::stored`.
     Set {
         /// The name of the edges.
         edge: Text,
@@ -23,4 +24,32 @@ pub enum AcmeCommand {
         /// The name of the edges.
         edge: Text,
     },
+    /// Changes one row.
+    Put {
+        /// The name of the edges.
+        edge: Text,
+        /// The change.
+        #[serde(with = "with_names")]
+        write: Box<RowWrite>,
+    },
+}
+
+/// Writes a value as JSON inside the log's positional format, so that it can get further fields.
+mod with_names {
+    use serde::de::DeserializeOwned;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+    pub(super) fn serialize<S: Serializer>(
+        value: &impl Serialize,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&serde_json::to_string(value).map_err(ser::Error::custom)?)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        serde_json::from_str(&String::deserialize(from)?)
+            .map_err(|_quotes_keys| de::Error::custom("invalid row of ACME"))
+    }
 }

@@ -7,7 +7,7 @@
 //! commands.
 
 use super::restore::RestoreCommand;
-use super::{AclCommand, Command};
+use super::{AclCommand, AcmeCommand, Command};
 use crate::stored::{OLDEST_PEER, entry_marks};
 
 /// The number of the commands that [`OLDEST_PEER`] reads.
@@ -58,10 +58,11 @@ fn number(command: &Command) -> Option<u32> {
         // The state is a checkpoint, which may have the newest format.
         Command::Restore(RestoreCommand::Begin { .. }) => Some(NEWEST_COMMANDS),
         Command::Restore(RestoreCommand::FinishKeeping { .. }) => Some(9),
+        Command::Acme(AcmeCommand::Put { .. }) => Some(9),
         Command::Acl(AclCommand::WithSecrets { .. })
         | Command::Decide(_)
         | Command::KeepAddresses(_)
-        | Command::Acme(_)
+        | Command::Acme(AcmeCommand::Set { .. } | AcmeCommand::Delete { .. })
         | Command::Bridge(_)
         | Command::Release(_)
         | Command::Replicate(_)

@@ -8,7 +8,7 @@ use imbl::OrdMap;
 
 use crate::command::{FactKey, Restoring};
 use crate::state::{Change, Registry};
-use crate::table::{AclTables, AcmeRow, folded};
+use crate::table::{AclTables, folded};
 
 impl Registry {
     /// Gives this restored state the credentials of `present`, the state that it replaces.
@@ -34,10 +34,8 @@ impl Registry {
         }
 
         self.keep_authority(present);
-        for (edge, row) in &present.acme {
-            if !self.acme.contains_key(edge) || has_certificate(row) {
-                self.acme.insert(edge.clone(), row.clone());
-            }
+        for (edge, rows) in &present.acme {
+            self.acme.entry(edge.clone()).or_default().keep(rows);
         }
         Ok(())
     }
@@ -56,14 +54,6 @@ impl Registry {
         }
         self.connect.serial = serial;
     }
-}
-
-fn has_certificate(row: &AcmeRow) -> bool {
-    // A row that only a later release can read is in use.
-    row.read().map_or(true, |stored| {
-        let mut hosts = stored.state.values().flat_map(|ca| ca.hosts.values());
-        hosts.any(|host| host.certificate.is_some())
-    })
 }
 
 impl AclTables {

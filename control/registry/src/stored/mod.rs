@@ -1,5 +1,5 @@
 //! What earlier releases have stored, and how it is read. A move from Consul in keys is in
-//! `bridge::stored`.
+//! `bridge::stored`, and the rows of ACME as one value are in `table::stored`.
 
 pub(crate) mod checkpoint_parts;
 pub(crate) mod entry_marks;

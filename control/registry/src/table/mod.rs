@@ -23,10 +23,11 @@ mod release;
 mod service;
 mod slots;
 mod staged;
+pub(crate) mod stored;
 mod tombstones;
 
 pub(crate) use acl::{AclChanged, AclRows, AclTables};
-pub use acme::AcmeRow;
+pub use acme::AcmeRows;
 pub use autopilot::AutopilotRow;
 pub use bridge::{BridgeBoard, BridgeRow};
 pub use config_entry::ConfigRow;

@@ -1,162 +1,252 @@
-//! The steps of ACME at one CA. Knows nothing of the registry.
+//! Carries out the requests of one attempt at the CA. Decides nothing, and knows no registry.
 
-use std::time::Duration;
-
+use callboard::internal::net::WebClient;
 use callboard_proto::api::acme::{AcmeAccount, IssuedCertificate, OpenOrder, PrivateKey};
 use callboard_proto::api::traffic::OrderFailure;
 use instant_acme::{
-    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
-    Identifier, Key, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, CertificateIdentifier, ChallengeStatus,
+    ChallengeType, Error, Identifier, Key, NewOrder, Order, OrderStatus, Problem,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::schedule::{Advice, Failure};
+use super::failure::{Failure, Kind};
+use super::machine::{Action, Reply, Request, Status};
+use super::schedule::Advice;
 use super::transport::Transport;
 use crate::config::AcmeConfig;
+use crate::edge::certificates::Certificate;
 
-/// How long the other edges get to learn of the account and the host, before the CA asks them.
-const SPREAD: Duration = Duration::from_secs(2);
-const POLLING: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(90));
-
-pub(super) struct Authority {
-    config: AcmeConfig,
+/// The talk with the CA about one host. It keeps the directory and the nonce between requests.
+pub(super) struct Session<'a> {
+    config: &'a AcmeConfig,
+    host: &'a str,
     transport: Transport,
+    account: Option<Account>,
+    order: Option<Order>,
 }
 
-impl Authority {
-    pub(super) fn new(config: AcmeConfig) -> Result<Authority, callboard::Error> {
-        let transport = Transport::new(&config)?;
-        Ok(Authority { config, transport })
+/// Why a request has no reply.
+enum Stop {
+    Ca(Error),
+    Sorted(Failure),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        Stop::Ca(error)
+    }
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(config: &'a AcmeConfig, client: WebClient, host: &'a str) -> Session<'a> {
+        Session {
+            config,
+            host,
+            transport: Transport::new(client),
+            account: None,
+            order: None,
+        }
     }
 
-    /// Opens the `known` account or creates one. Returns it also as it is stored.
-    pub(super) async fn open_account(
-        &self,
-        known: Option<AcmeAccount>,
-    ) -> Result<(Account, AcmeAccount), Error> {
-        let builder = Account::builder_with_http(Box::new(self.transport.clone()));
-        let directory = self.config.directory.clone();
+    pub(super) async fn ask(&mut self, request: Request) -> Result<Reply, Failure> {
+        self.send(request).await.map_err(|stop| match stop {
+            Stop::Ca(error) => self.failure_of(&error),
+            Stop::Sorted(failure) => failure,
+        })
+    }
 
-        Ok(match known {
-            Some(known) => {
-                let opening = builder.from_parts(known.url.clone(), der_of(&known.key)?, directory);
-                (opening.await?, known)
+    async fn send(&mut self, request: Request) -> Result<Reply, Stop> {
+        Ok(match request {
+            Request::NewKey => Reply::Key(new_key()?),
+            Request::Register(key) => Reply::Account(self.register(key).await?),
+            Request::SetEmail(mut account) => {
+                account.email.clone_from(&self.config.email);
+                let contact = format!("mailto:{}", account.email);
+                self.open(&account)
+                    .await?
+                    .update_contacts(&[&contact])
+                    .await?;
+                Reply::Account(account)
             }
-            None => {
-                let key = new_key()?;
-                let der = der_of(&key)?;
-                let pair = (Key::from_pkcs8_der(der.clone_key())?, der.into());
-                let (account, _) = builder.create_from_key(pair, directory).await?;
-                let stored = AcmeAccount {
-                    url: account.id().to_owned(),
-                    email: String::new(),
-                    key,
-                    thumbprint: account.key_thumbprint().to_owned(),
-                };
-                (account, stored)
+            Request::Place(account, replaces) => {
+                Reply::Placed(self.place(&account, replaces.as_ref()).await?)
+            }
+            Request::Order(account, order, action) => self.act(&account, order, action).await?,
+            Request::Advice(account, certificate) => {
+                Reply::Advice(ask_advice(&self.open(&account).await?, &certificate).await?)
             }
         })
     }
 
-    /// Gives an account the email address of the settings, unless `stored` says that it has it.
-    pub(super) async fn set_email(
-        &self,
-        account: &Account,
-        stored: &mut AcmeAccount,
-    ) -> Result<(), Error> {
-        let email = &self.config.email;
-        if stored.email != *email {
-            account
-                .update_contacts(&[&format!("mailto:{email}")])
-                .await?;
-            stored.email.clone_from(email);
-        }
-        Ok(())
+    fn builder(&self) -> AccountBuilder {
+        Account::builder_with_http(Box::new(self.transport.clone()))
     }
 
-    /// Sorts an error by what the operator has to do about it.
-    pub(super) fn failure_of(&self, error: Error) -> Failure {
-        let asked_wait = self.transport.take_asked_wait().as_secs();
-        let (cause, detail, lost_account) = match error {
-            Error::Api(problem) => {
-                let kind = problem.r#type.as_deref().unwrap_or_default();
-                let kind = kind.trim_start_matches("urn:ietf:params:acme:error:");
-                let detail = problem.detail.as_deref().unwrap_or(kind).to_owned();
-                (cause_of(kind), detail, kind == "accountDoesNotExist")
+    async fn register(&mut self, key: PrivateKey) -> Result<AcmeAccount, Error> {
+        let der = der_of(&key)?;
+        let pair = (Key::from_pkcs8_der(der.clone_key())?, der.into());
+        let directory = self.config.directory.clone();
+        let (account, _credentials) = self.builder().create_from_key(pair, directory).await?;
+
+        let account = self.account.insert(account);
+        Ok(AcmeAccount {
+            url: account.id().to_owned(),
+            email: String::new(),
+            key,
+            thumbprint: account.key_thumbprint().to_owned(),
+        })
+    }
+
+    async fn open(&mut self, stored: &AcmeAccount) -> Result<Account, Error> {
+        if let Some(account) = self.account.as_ref().filter(|it| it.id() == stored.url) {
+            return Ok(account.clone());
+        }
+
+        let directory = self.config.directory.clone();
+        let opening =
+            self.builder()
+                .from_parts(stored.url.clone(), der_of(&stored.key)?, directory);
+        Ok(self.account.insert(opening.await?).clone())
+    }
+
+    async fn place(
+        &mut self,
+        account: &AcmeAccount,
+        replaces: Option<&IssuedCertificate>,
+    ) -> Result<OpenOrder, Error> {
+        let identifiers = [Identifier::Dns(self.host.to_owned())];
+        let mut wanted = NewOrder::new(&identifiers);
+        if let Some(certificate) = replaces {
+            wanted = wanted.replaces(identifier_of(certificate)?);
+        }
+
+        let order = self.open(account).await?.new_order(&wanted).await?;
+        let url = self.order.insert(order).url().to_owned();
+        tracing::info!(host = self.host, order = url, "ordered a certificate");
+        Ok(OpenOrder {
+            url,
+            key: new_key()?,
+            ..OpenOrder::default()
+        })
+    }
+
+    async fn act(
+        &mut self,
+        account: &AcmeAccount,
+        open: OpenOrder,
+        action: Action,
+    ) -> Result<Reply, Stop> {
+        let order = match self.order.take().filter(|it| it.url() == open.url) {
+            Some(mut order) if action == Action::Look => {
+                order.refresh().await?;
+                order
             }
-            Error::Other(_) | Error::Json(_) | Error::Timeout(_) => {
-                (OrderFailure::CaAway, error.to_string(), false)
-            }
-            _ => (OrderFailure::Refused, error.to_string(), false),
+            Some(order) => order,
+            None => self.open(account).await?.order(open.url.clone()).await?,
         };
+        let order = self.order.insert(order);
+
+        Ok(match action {
+            Action::Look => Reply::Status(status_of(order).await?),
+            Action::Invite => {
+                challenge_of(order, action).await?;
+                Reply::Status(Status::Busy)
+            }
+            Action::Finalize => {
+                order
+                    .finalize_csr(&signing_request(self.host, &open.key)?)
+                    .await?;
+                // An order that stays ready must not be finalized again without a pause.
+                let status = status_of(order).await?;
+                Reply::Status(if status == Status::Valid {
+                    status
+                } else {
+                    Status::Busy
+                })
+            }
+            Action::Fetch => match order.certificate().await? {
+                Some(chain) => Reply::Issued(self.checked(chain, open.key)?),
+                None => Reply::Status(Status::Busy),
+            },
+        })
+    }
+
+    fn checked(&self, chain: String, key: PrivateKey) -> Result<IssuedCertificate, Stop> {
+        let mut issued = IssuedCertificate {
+            chain,
+            key,
+            ..IssuedCertificate::default()
+        };
+        let parsed =
+            Certificate::of_ca(&self.config.directory, self.host, &issued).map_err(|reason| {
+                let detail = format!("it has issued an unusable certificate: {reason}");
+                Stop::Sorted(Failure::new(OrderFailure::CaAway, Kind::Fault, detail))
+            })?;
+        issued.not_before = parsed.not_before;
+        issued.not_after = parsed.not_after;
+        Ok(issued)
+    }
+
+    fn failure_of(&self, error: &Error) -> Failure {
+        let Some(response) = self.transport.take_error() else {
+            let (cause, kind) = match error {
+                // It was part of a challenge or an order.
+                Error::Api(problem) => return failure_of_order(problem),
+                Error::KeyRejected => (OrderFailure::Account, Kind::Key),
+                Error::Unsupported(_) => (OrderFailure::Refused, Kind::Refusal),
+                Error::Other(_) => (OrderFailure::CaAway, Kind::Unavailable),
+                _ => (OrderFailure::CaAway, Kind::Fault),
+            };
+            return Failure::new(cause, kind, error.to_string());
+        };
+
+        let (problem, mut detail) = match error {
+            Error::Api(problem) if problem.r#type.is_some() => words_of(problem),
+            _ => ("", format!("status {}", response.status)),
+        };
+        if let Some(page) = response.instance {
+            detail = format!("see {page}: {detail}");
+        }
         Failure {
-            cause,
-            detail,
-            retry_after: i64::try_from(asked_wait).unwrap_or(i64::MAX),
-            lost_account,
+            retry_after: i64::try_from(response.retry_after.as_secs()).unwrap_or(i64::MAX),
+            ..Failure::of_response(response.status.as_u16(), problem, detail)
         }
     }
 }
 
-/// Translates the type of a problem (RFC 8555 section 6.7).
-fn cause_of(kind: &str) -> OrderFailure {
-    match kind {
-        "dns" => OrderFailure::Dns,
-        "connection" => OrderFailure::Connection,
-        // The last one follows a redirect to HTTPS, which these edges do not send.
-        "unauthorized" | "incorrectResponse" | "tls" => OrderFailure::WrongResponse,
-        "rateLimited" => OrderFailure::RateLimited,
-        "badNonce" | "serverInternal" | "accountDoesNotExist" => OrderFailure::CaAway,
-        _ => OrderFailure::Refused,
-    }
+/// Returns the type of a problem and its text. An order has one name, so a subproblem is the more
+/// exact one.
+fn words_of(problem: &Problem) -> (&str, String) {
+    let (kind, detail) = match problem.subproblems.first() {
+        Some(part) if part.r#type.is_some() => (&part.r#type, &part.detail),
+        _ => (&problem.r#type, &problem.detail),
+    };
+    let kind = kind.as_deref().unwrap_or_default();
+    let kind = kind.trim_start_matches("urn:ietf:params:acme:error:");
+    (kind, detail.as_deref().unwrap_or(kind).to_owned())
 }
 
-/// Places an order. One that names the certificate which it `replaces` is free of rate limits.
-pub(super) async fn begin_order(
-    account: &Account,
-    host: &str,
-    replaces: Option<&IssuedCertificate>,
-) -> Result<OpenOrder, Error> {
-    let identifiers = [Identifier::Dns(host.to_owned())];
-    let mut order = NewOrder::new(&identifiers);
-    if let Some(certificate) = replaces {
-        order = order.replaces(identifier_of(certificate)?);
-    }
+fn failure_of_order(problem: &Problem) -> Failure {
+    let (kind, detail) = words_of(problem);
+    Failure::of_order(kind, detail)
+}
 
-    Ok(OpenOrder {
-        key: new_key()?,
-        url: account.new_order(&order).await?.url().to_owned(),
+async fn status_of(order: &mut Order) -> Result<Status, Stop> {
+    Ok(match order.state().status {
+        OrderStatus::Pending => challenge_of(order, Action::Look)
+            .await?
+            .map_or(Status::Busy, Status::Challenge),
+        OrderStatus::Ready => Status::Ready,
+        OrderStatus::Processing => Status::Busy,
+        OrderStatus::Valid => Status::Valid,
+        OrderStatus::Invalid => return Err(Stop::Sorted(why_invalid(order).await)),
     })
 }
 
-/// Takes an order from any state to its end, and returns the chain of the certificate.
-pub(super) async fn finish_order(
-    account: &Account,
-    host: &str,
-    open: &OpenOrder,
-) -> Result<String, Error> {
-    let mut order = account.order(open.url.clone()).await?;
-    if order.state().status == OrderStatus::Pending {
-        tokio::time::sleep(SPREAD).await;
-        invite_challenge(&mut order).await?;
-        order.poll_ready(&POLLING).await?;
-    }
-
-    match order.state().status {
-        OrderStatus::Invalid => return Err(why_invalid(&mut order).await?.into()),
-        OrderStatus::Ready => {
-            let request = signing_request(host, &open.key)?;
-            order.finalize_csr(&request).await?;
-        }
-        _ => {}
-    }
-    order.poll_certificate(&POLLING).await
-}
-
-/// Tells the CA that the edges are ready for its challenge, unless it knows.
-async fn invite_challenge(order: &mut Order) -> Result<(), Error> {
+/// Returns the token of the challenge that has not begun. [`Action::Invite`] lets it begin.
+async fn challenge_of(order: &mut Order, action: Action) -> Result<Option<String>, Error> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
@@ -167,24 +257,33 @@ async fn invite_challenge(order: &mut Order) -> Result<(), Error> {
         let challenge = authorization.challenge(ChallengeType::Http01);
         let mut challenge = challenge.ok_or(Error::Unsupported("the challenge http-01"))?;
         if challenge.status == ChallengeStatus::Pending {
-            challenge.set_ready().await?;
+            if action == Action::Invite {
+                challenge.set_ready().await?;
+            }
+            return Ok(Some(challenge.token.clone()));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns the problem of the failed challenge, which an order need not repeat.
-async fn why_invalid(order: &mut Order) -> Result<Problem, Error> {
+async fn why_invalid(order: &mut Order) -> Failure {
+    // An authorization that cannot be read, as an expired one, leaves the order as invalid as it is.
     let mut authorizations = order.authorizations();
-    while let Some(authorization) = authorizations.next().await {
-        let mut authorization = authorization?;
-        let challenges = &authorization.refresh().await?.challenges;
-        if let Some(problem) = challenges.iter().find_map(|it| it.error.clone()) {
-            return Ok(problem);
+    while let Some(Ok(authorization)) = authorizations.next().await {
+        if let Some(problem) = authorization
+            .challenges
+            .iter()
+            .find_map(|it| it.error.as_ref())
+        {
+            return failure_of_order(problem);
         }
     }
-    let problem = order.state().error.clone();
-    problem.ok_or(Error::Str("the reason why the order is invalid"))
+
+    match &order.state().error {
+        Some(problem) => failure_of_order(problem),
+        None => Failure::of_order("", "the order is invalid, or has expired".to_owned()),
+    }
 }
 
 /// Asks when to renew a certificate; none if the CA gives no advice.

@@ -1,24 +1,33 @@
 //! Gets and renews the certificates of an edge by ACME (RFC 8555), with the HTTP challenge.
 //!
-//! Edges of one name share one state in the registry: the account, the certificates, the orders
-//! under way and the times of the next attempts. So any edge can continue where another stopped.
+//! Edges of one name share rows in the registry: one for the account, and one for each host, with
+//! its certificate, its order and the time of its next attempt. So any edge can continue where
+//! another stopped.
 //!
 //! | File | Job |
 //! | --- | --- |
-//! | `follower` | follows that state, and starts the rest |
-//! | `served` | what the ports take from it: certificates, and the response to a challenge |
-//! | `schedule` | what is due, and when to try again |
-//! | `renewer` | the task that claims what is due, and stores the result |
-//! | `shared_state` | changes that state by check-and-set |
-//! | `authority`, `transport` | the steps of an order; the requests to the CA |
+//! | `machine` | the next step for one host; pure |
+//! | `schedule`, `failure` | when a host is due; what an error of the CA means; pure |
+//! | `known` | the rows as this edge knows them, and those that the registry has lost; pure |
+//! | `renewer` | the tasks that carry out the steps |
+//! | `authority`, `transport` | the requests to the CA |
+//! | `follower` | follows the rows, keeps the cache, and starts the rest |
+//! | `linked` | follows the challenges that other datacenters expect |
+//! | `served` | what the ports take from all this: certificates, and the response to a challenge |
 
 mod authority;
+mod failure;
 mod follower;
+mod known;
+mod linked;
+mod machine;
 mod renewer;
 mod schedule;
 mod served;
-mod shared_state;
+#[cfg(test)]
+mod simulation;
+mod stored;
 mod transport;
 
 pub(crate) use follower::Acme;
-pub(crate) use served::Served;
+pub(crate) use served::{Hosts, Served};

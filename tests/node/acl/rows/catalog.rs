@@ -182,6 +182,18 @@ pub(super) const ROWS: &[Row] = &[
     ),
     (
         "PUT",
+        "/v1/acme/row/web",
+        r#"{"Directory": "ca", "Row": {"Host": ["a.test", {"RetryAt": 1}]}}"#,
+        Write(r#"'service:write' on "web""#),
+    ),
+    (
+        "GET",
+        "/v1/acme/challenges/web",
+        "",
+        Read(r#"'service:read' on "web""#),
+    ),
+    (
+        "PUT",
         "/v1/acme/renew/web?host=a.test",
         "",
         Write(r#"'service:write' on "web""#),

@@ -515,7 +515,7 @@ const PEERS: &str =
     "nothing ends the query, because there are no peers: this suite, `consul_clients`";
 
 /// Endpoints that depend on data which these writes do not change, and the test that covers them.
-const COVERED_ELSEWHERE: [(&str, &str); 10] = [
+const COVERED_ELSEWHERE: [(&str, &str); 11] = [
     (
         "/v1/agent/connect/ca/leaf/{service}",
         "new root certificates end the query: suite `e2e`, `mesh`",
@@ -531,6 +531,10 @@ const COVERED_ELSEWHERE: [(&str, &str); 10] = [
     (
         "/v1/event/list",
         "an event ends the query; its index is not ordered: this suite, `entries_and_events`",
+    ),
+    (
+        "/v1/acme/challenges/{name}",
+        "a challenge in another datacenter ends the query: the suite `data_plane`, `acme`",
     ),
     (
         "/v1/acme/state/{name}",

@@ -208,6 +208,13 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("DELETE", "/v1/decisions/weight/n2?instance=far", "", Never),
     ("PUT", "/v1/acme/state/in?cas=0", "{}", Never),
     ("GET", "/v1/acme/state/in", "", Index),
+    (
+        "PUT",
+        "/v1/acme/row/in",
+        r#"{"Directory": "ca", "Row": {"Host": ["a.test", {"RetryAt": 1}]}}"#,
+        Never,
+    ),
+    ("GET", "/v1/acme/challenges/in", "", Index),
     ("PUT", "/v1/acme/renew/in?host=a.test", "", Never),
     ("DELETE", "/v1/acme/state/in", "", Never),
     ("PUT", "/v1/event/fire/e", "", Never),

@@ -107,6 +107,7 @@ const TOOLS: &[Tool] = &[
     tools::SHOP_PYTHON,
     tools::NPM,
     tools::GO_CLIENTS,
+    tools::PEBBLE,
 ];
 
 fn fmt() -> Outcome {
