@@ -16,6 +16,7 @@ mod file_version;
 mod header_scan;
 mod hyper_error;
 mod idle_connections;
+mod ping_complaint;
 mod pool;
 mod pool_settings;
 mod pooled_connection;
@@ -36,6 +37,8 @@ mod upgraded;
 mod upload;
 #[cfg(feature = "tls")]
 mod verifier;
+#[cfg(feature = "web")]
+mod web_client;
 
 pub use address::Address;
 pub use bounded_file::{read_bounded, read_token};
@@ -75,3 +78,5 @@ pub(crate) use upload::Upload;
 pub use upload::UploadStalled;
 #[cfg(feature = "check")]
 pub(crate) use verifier::Verifier;
+#[cfg(feature = "web")]
+pub use web_client::WebClient;
