@@ -118,6 +118,15 @@ fn an_ejected_instance_is_named_although_calls_succeed() {
     );
     assert!(doctor.contains("look at the log of db-2 on n1"), "{doctor}");
 
+    // The lists have the same state, and a script that wants the passing instances still gets it.
+    for (line, part) in [
+        ("services list -status warning", "\ndb "),
+        ("services get db -status warning", "ejected"),
+        ("services get db -status passing", "db-2"),
+    ] {
+        check(&after(&ejected, line), 0, part);
+    }
+
     let _ = node
         .http
         .put_json("/v1/agent/service/maintenance/db-2?enable=true", &json!({}))

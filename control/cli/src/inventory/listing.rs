@@ -21,7 +21,8 @@ pub(crate) struct Listing {
 impl Listing {
     /// The rows that the flags select.
     pub(super) fn select<R: WithStatus>(&self, rows: impl IntoIterator<Item = R>) -> Vec<R> {
-        let fits = |row: &R| self.status.is_empty() || self.status.contains(&row.status());
+        let fits =
+            |row: &R| self.status.is_empty() || self.status.iter().any(|it| row.has_status(*it));
         rows.into_iter().filter(fits).collect()
     }
 }

@@ -17,6 +17,8 @@ use crate::check_output::first_line;
 pub(super) struct ServiceRow {
     service: String,
     status: Status,
+    #[serde(skip)]
+    of_checks: Status,
     passing: usize,
     warning: usize,
     critical: usize,
@@ -46,8 +48,8 @@ pub(super) const SERVICES: Layout<ServiceRow> = Layout {
 impl WithStatus for ServiceRow {
     const FOLLOWS_CALLS: bool = true;
 
-    fn status(&self) -> Status {
-        self.status
+    fn has_status(&self, wanted: Status) -> bool {
+        self.status == wanted || self.of_checks == wanted
     }
 
     fn mark_removed(&mut self) {
@@ -65,6 +67,8 @@ pub(super) struct InstanceRow {
     node: String,
     address: String,
     status: Status,
+    #[serde(skip)]
+    of_checks: Status,
     weight: Option<u64>,
     reason: String,
     tags: Option<Vec<String>>,
@@ -93,8 +97,8 @@ pub(super) const INSTANCES: Layout<InstanceRow> = Layout {
 impl WithStatus for InstanceRow {
     const FOLLOWS_CALLS: bool = true;
 
-    fn status(&self) -> Status {
-        self.status
+    fn has_status(&self, wanted: Status) -> bool {
+        self.status == wanted || self.of_checks == wanted
     }
 
     fn mark_removed(&mut self) {
@@ -133,8 +137,8 @@ pub(super) const NODES: Layout<NodeRow> = Layout {
 };
 
 impl WithStatus for NodeRow {
-    fn status(&self) -> Status {
-        self.status
+    fn has_status(&self, wanted: Status) -> bool {
+        self.status == wanted
     }
 
     fn mark_removed(&mut self) {
@@ -180,8 +184,8 @@ pub(super) const CHECKS: Layout<CheckRow> = Layout {
 };
 
 impl WithStatus for CheckRow {
-    fn status(&self) -> Status {
-        self.status
+    fn has_status(&self, wanted: Status) -> bool {
+        self.status == wanted
     }
 
     fn mark_removed(&mut self) {
@@ -193,6 +197,7 @@ impl WithStatus for CheckRow {
 #[derive(Default)]
 struct ServiceSummary {
     statuses: Vec<Status>,
+    of_checks: Vec<Status>,
     tags: BTreeSet<String>,
     nodes: BTreeSet<String>,
 }
@@ -204,10 +209,11 @@ pub(super) fn services(nodes: &[Node], states: &States) -> Vec<ServiceRow> {
         for instance in &node.services {
             let service = all.entry(&instance.service).or_default();
             let state = states.instance(&node.name, &instance.id);
-            let of_checks = || Status::of(&node.checks_of(&instance.id));
+            let of_checks = Status::of(&node.checks_of(&instance.id));
             service
                 .statuses
-                .push(state.map_or_else(of_checks, |it| it.status));
+                .push(state.map_or(of_checks, |it| it.status));
+            service.of_checks.push(of_checks);
             service.tags.extend(instance.tags.iter().flatten().cloned());
             service.nodes.insert(node.name.clone());
         }
@@ -225,15 +231,15 @@ fn service(name: &str, summary: ServiceSummary, states: &States) -> ServiceRow {
     let maintenance = count(Status::Maintenance);
 
     // Maintenance is deliberate, so it does not hide the status of the other instances.
-    let of_instances = match (critical, warning, maintenance) {
-        (1.., _, _) => Status::Critical,
-        (0, 1.., _) => Status::Warning,
-        (0, 0, 1..) => Status::Maintenance,
-        (0, 0, 0) => Status::Passing,
-    };
+    let worst_first = [Status::Critical, Status::Warning, Status::Maintenance];
+    let worst = worst_first
+        .into_iter()
+        .find(|it| summary.of_checks.contains(it));
+    let of_checks = worst.unwrap_or(Status::Passing);
     ServiceRow {
         service: name.to_owned(),
-        status: states.service(name).unwrap_or(of_instances),
+        status: states.service(name).unwrap_or(of_checks),
+        of_checks,
         passing,
         warning,
         critical,
@@ -280,6 +286,7 @@ pub(super) fn instance(
         node: node.to_owned(),
         address,
         status: state.map_or(status, |it| it.status),
+        of_checks: status,
         weight,
         reason,
         tags: instance.tags.clone(),

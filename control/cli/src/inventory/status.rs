@@ -25,7 +25,9 @@ pub(super) trait WithStatus {
     /// Whether calls have a say in it, which change without a change of the catalog.
     const FOLLOWS_CALLS: bool = false;
 
-    fn status(&self) -> Status;
+    /// Whether `-status` selects it. A row with a state also has the status of its checks, or a
+    /// script that lists the passing addresses would lose them all while some calls fail.
+    fn has_status(&self, wanted: Status) -> bool;
     fn mark_removed(&mut self);
 }
 
