@@ -6,8 +6,9 @@ use syn::visit::Visit;
 use syn::{Attribute, Field, ItemEnum, ItemMod, ItemStruct, Meta, Type};
 
 /// Files with formats that only Callboard writes.
-const OWN_FORMATS: [&str; 5] = [
+const OWN_FORMATS: [&str; 6] = [
     "proto/src/acl/rows.rs",
+    "proto/src/api/known_process.rs",
     "proto/src/bridge.rs",
     "proto/src/definition.rs",
     "proto/src/dns/settings.rs",

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
-use callboard_proto::api::traffic::KnownProcess;
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::bridge::BRIDGE;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;

@@ -3,7 +3,7 @@
 //! They do not register, and only the leader gets their summaries. These rows tell the next leader
 //! which ones to expect, so that an election or a restart ends no alarm.
 
-use callboard_proto::api::traffic::KnownProcess;
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::text::Text;
 
 use crate::state::Registry;

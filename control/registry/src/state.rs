@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_proto::api::traffic::KnownProcess;
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;

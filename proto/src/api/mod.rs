@@ -16,6 +16,7 @@ pub mod decode;
 pub mod event;
 pub mod health;
 mod instance;
+pub mod known_process;
 pub mod kv;
 pub mod limits;
 pub mod loose;

@@ -11,7 +11,7 @@ mod route;
 
 pub use containers::{CONTAINER_TEXT_MAX, CONTAINERS_MAX, ContainerHost, RefusedContainer};
 pub use failures::{FAILURES_MAX, FailureCount};
-pub use process::{KnownProcess, ProcessExit, ProcessLife};
+pub use process::{ProcessExit, ProcessLife};
 pub use route::{CallRoute, FAILURE_TEXT_MAX, route_matches};
 use serde::{Deserialize, Serialize};
 

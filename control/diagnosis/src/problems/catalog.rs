@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_common::target::Target;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
-use callboard_proto::{CheckStatus, InstanceId, NodeName};
+use callboard_proto::{CheckStatus, InstanceId, NodeName, ports, spill};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -14,6 +14,7 @@ use time::OffsetDateTime;
 use super::conditions::Conditions;
 use super::instance_state::InstanceState;
 use super::read_result::{CONCURRENT_REQUESTS, ReadResult, Source};
+use crate::traffic::TrafficReport;
 
 /// The maximum number of services without a usable instance whose rules are followed. The others
 /// count as down.
@@ -121,8 +122,27 @@ impl CatalogHealth {
         Ok(catalog)
     }
 
+    pub(super) async fn given_or_fetched<S: Source>(
+        api: &S,
+        given: Option<CatalogHealth>,
+    ) -> Result<CatalogHealth, S::Error> {
+        match given {
+            Some(catalog) => Ok(catalog),
+            None => CatalogHealth::fetch(api).await,
+        }
+    }
+
+    /// Adds the services whose states depend on `traffic`.
+    pub(super) async fn add_troubled<S: Source>(
+        &mut self,
+        api: &S,
+        traffic: &TrafficReport,
+    ) -> Result<(), S::Error> {
+        self.add_suspects(api, concerned(traffic)).await
+    }
+
     /// Reads the instances of those services that it does not have yet.
-    pub(super) async fn add_suspects<'a, S: Source>(
+    async fn add_suspects<'a, S: Source>(
         &mut self,
         api: &S,
         names: impl Iterator<Item = &'a str>,
@@ -170,6 +190,24 @@ impl CatalogHealth {
             served.buffered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(served.into_iter().flatten().collect())
     }
+}
+
+/// The services whose states depend on `traffic`.
+fn concerned(traffic: &TrafficReport) -> impl Iterator<Item = &str> {
+    let of_calls = traffic.problems.iter().map(|it| &it.service);
+    let of_instances = traffic.troubled.iter().map(|it| &it.service);
+    let edges = traffic.processes.iter().filter(|it| it.edge);
+    let of_crashes = traffic.crashes.iter().map(|it| &it.service);
+    let names = of_calls.chain(of_instances).chain(of_crashes);
+    names
+        .chain(edges.map(|it| &it.service))
+        .filter_map(|name| own_service(name))
+}
+
+/// The service of a called name without its port; none if it is in another datacenter.
+pub(super) fn own_service(called: &str) -> Option<&str> {
+    let name = ports::split(called).0;
+    (spill::split(name).0 == name).then_some(name)
 }
 
 /// Returns the names of the services that may be unhealthy: those that one of the critical or

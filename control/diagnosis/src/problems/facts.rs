@@ -22,7 +22,6 @@ use super::catalog::CatalogHealth;
 use super::member::Member;
 use super::read_quorum::read_quorum;
 use super::read_result::{ReadResult, Source};
-use super::states::{self, Services};
 use super::{datacenters, releases, settings};
 use crate::traffic::TrafficReport;
 
@@ -120,7 +119,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
             datacenters::read(api),
         )
     };
-    let catalog = given_or_fetched(api, catalog);
+    let catalog = CatalogHealth::given_or_fetched(api, catalog);
     // These are skipped without a leader, because a node waits for seconds before it says so.
     let of_leader = async {
         if !has_leader {
@@ -149,9 +148,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     let served_elsewhere = catalog.served_elsewhere(api).await?;
     let reported = traffic.as_ref().and_then(ReadResult::value);
     if let Some(reported) = reported {
-        catalog
-            .add_suspects(api, states::concerned(reported))
-            .await?;
+        catalog.add_troubled(api, reported).await?;
     }
 
     Ok(Facts {
@@ -174,42 +171,6 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         enforcement,
         certificates: Vec::new(),
     })
-}
-
-/// Reads only what the states of services need, and decides them. It waits for no election: without
-/// a leader, they follow from the checks alone.
-///
-/// # Errors
-/// If the node cannot be reached.
-pub async fn read_states<S: Source>(
-    api: &S,
-    catalog: Option<CatalogHealth>,
-) -> Result<Services, S::Error> {
-    let mut catalog = given_or_fetched(api, catalog).await?;
-    let leader: ReadResult<String> = api.look(Target::new("/v1/status/leader")).await?;
-    let mut traffic = None;
-    if leader.value().is_some_and(|leader| !leader.is_empty()) {
-        traffic = api.look_if_known(Target::new("/v1/traffic")).await?;
-    }
-
-    let reported = traffic.as_ref().and_then(ReadResult::value);
-    if let Some(reported) = reported {
-        catalog
-            .add_suspects(api, states::concerned(reported))
-            .await?;
-    }
-    let now = OffsetDateTime::now_utc().unix_timestamp();
-    Ok(states::decide(&catalog, reported, now))
-}
-
-async fn given_or_fetched<S: Source>(
-    api: &S,
-    given: Option<CatalogHealth>,
-) -> Result<CatalogHealth, S::Error> {
-    match given {
-        Some(catalog) => Ok(catalog),
-        None => CatalogHealth::fetch(api).await,
-    }
 }
 
 /// Reads the leader's address, after waiting for an election if there is none.

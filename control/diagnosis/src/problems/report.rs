@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity};
 use super::read_result::ReadResult;
-use super::states::Services;
+use super::state::Services;
 use crate::traffic::WatchedProcess;
 
 /// The health of the cluster.

@@ -1,134 +1,18 @@
-//! The one state of each service, edge and instance, from their checks and their calls. `status`
-//! and every page of the console show these. Pure.
+//! Decides the one state of each service, edge and instance, from their checks and their calls. Pure.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use callboard_proto::bridge::BRIDGE;
-use callboard_proto::{ports, spill};
-use schemars::JsonSchema;
-use serde::Serialize;
 
-use super::catalog::{CatalogHealth, InstanceHealth};
+use super::catalog::{CatalogHealth, InstanceHealth, own_service};
 use super::instance_state::InstanceState;
 use super::problem::Severity;
 use super::report::Report;
+use super::state::{Instance, Service, ServiceState, Services, Status};
 use super::{edges, processes};
 use crate::traffic::TrafficReport;
 
-/// How urgent a state is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[schemars(rename = "StateStatus")]
-pub enum Status {
-    /// All is well.
-    Passing,
-    /// Calls are kept away on purpose.
-    Maintenance,
-    /// Something is wrong, but callers get along.
-    Warning,
-    /// Callers suffer.
-    Critical,
-}
-
-/// The state of a service or an edge. If several apply, the last in this list does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ServiceState {
-    /// None of the others applies.
-    Passing,
-    /// All its instances start, drain or are held back.
-    NotReady,
-    /// An instance is in maintenance.
-    Maintenance,
-    /// A check warns.
-    Warning,
-    /// An instance has failed, or its calls or processes have a problem.
-    Degraded,
-    /// Such a problem is critical.
-    Failing,
-    /// An instance has failed, and none is usable. For an edge, no process runs.
-    Down,
-}
-
-/// The services and edges by their state.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schemars(rename = "ServiceStates")]
-pub struct Services {
-    /// The number of those that pass.
-    pub passing: usize,
-    /// The number of those with a warning, or degraded.
-    pub warning: usize,
-    /// The number of those that fail, or are down.
-    pub critical: usize,
-    /// The number of those that are in maintenance, or not ready.
-    pub maintenance: usize,
-    /// Those that do not pass.
-    pub unhealthy: Vec<Service>,
-    /// The instances that do not pass.
-    pub unhealthy_instances: Vec<Instance>,
-    /// The checks that are critical on purpose: of instances that are in maintenance, start, drain
-    /// or are held back.
-    pub excused_checks: usize,
-}
-
-/// A service or an edge that does not pass.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schemars(rename = "UnhealthyService")]
-pub struct Service {
-    /// Its name.
-    pub name: String,
-    /// How urgent its state is.
-    pub status: Status,
-    /// Its state.
-    pub state: ServiceState,
-    /// The number of its instances; for an edge, of its processes.
-    pub instances: usize,
-    /// How many of them callers may use.
-    pub usable: usize,
-}
-
-/// An instance that does not pass.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schemars(rename = "UnhealthyInstance")]
-pub struct Instance {
-    /// Its node.
-    pub node: String,
-    /// Its ID.
-    #[serde(rename = "ID")]
-    pub id: String,
-    /// How urgent its state is.
-    pub status: Status,
-    /// Its state.
-    pub state: InstanceState,
-}
-
 impl ServiceState {
-    /// Its name for a screen.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Passing => "passing",
-            Self::NotReady => "not ready",
-            Self::Maintenance => "maintenance",
-            Self::Warning => "warning",
-            Self::Degraded => "degraded",
-            Self::Failing => "failing",
-            Self::Down => "down",
-        }
-    }
-
-    fn status(self) -> Status {
-        match self {
-            Self::Passing => Status::Passing,
-            Self::NotReady | Self::Maintenance => Status::Maintenance,
-            Self::Warning | Self::Degraded => Status::Warning,
-            Self::Failing | Self::Down => Status::Critical,
-        }
-    }
-
     fn of_problem(is_critical: bool) -> Self {
         if is_critical {
             Self::Failing
@@ -157,24 +41,6 @@ impl ServiceState {
             Self::NotReady
         }
     }
-}
-
-/// The services whose states depend on `traffic`, which the catalog must therefore have.
-pub(super) fn concerned(traffic: &TrafficReport) -> impl Iterator<Item = &str> {
-    let of_calls = traffic.problems.iter().map(|it| &it.service);
-    let of_instances = traffic.troubled.iter().map(|it| &it.service);
-    let edges = traffic.processes.iter().filter(|it| it.edge);
-    let of_crashes = traffic.crashes.iter().map(|it| &it.service);
-    let names = of_calls.chain(of_instances).chain(of_crashes);
-    names
-        .chain(edges.map(|it| &it.service))
-        .filter_map(|name| own_service(name))
-}
-
-/// The service of a called name without its port; none if it is in another datacenter.
-fn own_service(called: &str) -> Option<&str> {
-    let name = ports::split(called).0;
-    (spill::split(name).0 == name).then_some(name)
 }
 
 /// Decides all states. `now` is in seconds since 1970.

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use callboard_proto::api::traffic::{KnownProcess, TrafficReceipt, TrafficSummary};
+use callboard_proto::api::known_process::KnownProcess;
+use callboard_proto::api::traffic::{TrafficReceipt, TrafficSummary};
 
 use super::arrival::{count_at_end, drop_release_details, rows_mut};
 use super::ledger::Ledger;

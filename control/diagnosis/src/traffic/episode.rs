@@ -9,6 +9,10 @@ use callboard_proto::good_calls::{CERTAIN, Comparison, LIKELY, Share};
 
 use super::series::Step;
 
+/// The bad steps that tell a problem from a hiccup.
+pub const LASTING: usize = 4;
+/// The share of the calls to one route, or of one caller, that may be bad without a reason.
+pub(super) const ROUTE_TOLERANCE: f64 = 0.05;
 /// An episode ends after a calm of these steps, and twice as many after each relapse.
 const CALM_STEPS: Step = 3;
 

@@ -13,9 +13,8 @@ use callboard_proto::text_facts::CallStatus;
 
 use super::causes::Causes;
 use super::counts::Counts;
-use super::episode::{Moment, present_episode};
+use super::episode::{LASTING, Moment, ROUTE_TOLERANCE, present_episode};
 use super::series::{PRESENT, Series, Step, TROUBLE_STEPS, newest};
-use super::symptom::{LASTING, ROUTE_TOLERANCE};
 use super::tally::Tally;
 
 #[derive(Debug, Clone, Default)]

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::api::traffic::{
-    EdgeCertificate, EdgeRoute, EdgeState, KnownProcess, ProcessExit, TrafficSummary,
+    EdgeCertificate, EdgeRoute, EdgeState, ProcessExit, TrafficSummary,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::causes::Causes;
-use super::episode::{Episode, Moment, present_episode};
+use super::episode::{Episode, LASTING, Moment, ROUTE_TOLERANCE, present_episode};
 use super::pair::{Pair, Route, is_named_route};
 use super::series::{PRESENT, Series, Span, Step};
 use super::tally::Tally;
@@ -64,10 +64,6 @@ struct Rule {
     critical: f64,
 }
 
-/// The bad steps that tell a problem from a hiccup.
-pub const LASTING: usize = 4;
-/// The share of the calls to one route, or of one caller, that may be bad without a reason.
-pub(super) const ROUTE_TOLERANCE: f64 = 0.05;
 /// The share of the calls that may fail where nothing has ever worked.
 const UNPROVEN_TOLERANCE: f64 = 0.1;
 const NEVER: f64 = f64::INFINITY;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use callboard_cluster::{Cluster, LeaderTerm};
 use callboard_diagnosis::traffic::Traffic;
-use callboard_proto::api::traffic::KnownProcess;
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, Note, Registry};
 use parking_lot::Mutex;

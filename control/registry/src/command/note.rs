@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
-use callboard_proto::api::traffic::KnownProcess;
+use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
