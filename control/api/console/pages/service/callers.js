@@ -12,7 +12,7 @@ import { StatusBadge } from "../../parts/status.js";
 import { Calls, HowToReport } from "../../parts/traffic.js";
 import { actionOf } from "../intentions.js";
 
-/** @typedef {{ SourceName: string, DestinationName: string, Action?: string, Description?: string, Permissions?: object[] }} Intention */
+/** @typedef {import("../intentions.js").Intention} Intention */
 
 /** @param {{ name: string }} props */
 export function Callers({ name }) {
