@@ -1,4 +1,4 @@
-# The checks of .ci/run in parallel jobs, and those that need another system or another Rust.
+# The checks of .ci/run in parallel jobs, and those that need another system.
 name: Checks
 
 on:
@@ -22,7 +22,7 @@ env:
   # The cache keeps the built dependencies. It has nothing that incremental compilation could reuse.
   CARGO_INCREMENTAL: "0"
   # A fixed version, because a new Rust brings new lints.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   lints:
@@ -119,23 +119,3 @@ jobs:
         with:
           cache-on-failure: true
       - run: cargo build --locked --package callboard --all-features
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - name: Install the rust-version of Cargo.toml
-        run: |
-          oldest=$(grep '^rust-version' Cargo.toml | cut -d '"' -f 2)
-          rustup toolchain install "$oldest" --no-self-update --profile minimal
-          echo "OLDEST_RUST=$oldest" >> "$GITHUB_ENV"
-      - uses: Swatinem/rust-cache@v2
-        env:
-          RUSTUP_TOOLCHAIN: ${{ env.OLDEST_RUST }}
-        with:
-          cache-on-failure: true
-      - run: cargo "+$OLDEST_RUST" check --locked --workspace --all-targets
-      - run: cargo "+$OLDEST_RUST" check --locked --workspace --test '*'

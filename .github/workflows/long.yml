@@ -19,7 +19,7 @@ defaults:
 env:
   CARGO_INCREMENTAL: "0"
   # The version with which the checks run.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   rotation:

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 240
     env:
       # The version with which the checks run.
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard::internal::net::crypto_provider;
 use callboard_tests::http::{Connection, Http};
 use callboard_tests::member::LONG;
 use callboard_tests::node::Node;
@@ -73,7 +74,7 @@ pub(crate) fn caller(folder: &Path, role: Option<&str>) -> Arc<ClientConfig> {
     roots
         .add(read("consul-agent-ca.pem"))
         .expect("the authority is valid");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder

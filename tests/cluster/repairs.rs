@@ -63,7 +63,6 @@ fn a_server_that_must_stay_learns_why_with_long_election_timeouts() {
     stays_until_the_dead_one_is_removed(PATIENT);
 }
 
-#[expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 fn stays_until_the_dead_one_is_removed(config: &str) {
     let dir = tempfile::tempdir().unwrap();
     let mut servers = three_servers_with(dir.path(), ["s1", "s2", "s3"], config);

@@ -5,11 +5,11 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::sync::Arc;
 
+use callboard::internal::net::crypto_provider;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::tls::certificates;
 use callboard_tests::{binaries, wait};
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -25,7 +25,7 @@ fn spans_reach_only_a_trusted_collector() {
     certificates(folder.path());
     let chain = vec![CertificateDer::from_pem_file(file("dc1-server-consul-0.pem")).unwrap()];
     let key = PrivateKeyDer::from_pem_file(file("dc1-server-consul-0-key.pem")).unwrap();
-    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
     let tls = tls
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -118,7 +118,6 @@ fn start(boot: &mut Command) -> (Session, ChildStdin) {
 }
 
 impl Drop for Host {
-    #[expect(clippy::print_stderr, reason = "the output of a failed test")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let mut journal = Command::new("journalctl");

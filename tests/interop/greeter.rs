@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use callboard::internal::net::crypto_provider;
 use callboard_tests::http::Http;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::combinators::BoxBody;
@@ -123,7 +124,9 @@ fn acceptor(http: &Http, service: &str) -> TlsAcceptor {
         .collect::<Result<_, _>>()
         .expect("it is PEM");
     let key = PrivateKeyDer::from_pem_slice(pem("PrivateKeyPEM")).expect("it is PEM");
-    let config = rustls::ServerConfig::builder()
+    let config = rustls::ServerConfig::builder_with_provider(crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("ring has all versions")
         .with_no_client_auth()
         .with_single_cert(chain, key);
     Arc::new(config.expect("the key belongs to the certificate")).into()

@@ -110,15 +110,12 @@ fn build(mut command: Command) -> PathBuf {
     folder
 }
 
-/// `target/debug` of the running test, which is `target/debug/deps/<suite>-<hash>`.
+/// `target/debug` of the running test. How deep the test lies below it is up to cargo, which keeps
+/// its lock there.
 fn profile_folder() -> PathBuf {
     let own = std::env::current_exe().expect("the path of this program is known");
-    let folder = own.parent().expect("the program is in a directory");
-    if folder.file_name().is_some_and(|name| name == "deps") {
-        return folder
-            .parent()
-            .expect("deps is in a profile directory")
-            .to_path_buf();
-    }
-    folder.to_path_buf()
+    own.ancestors()
+        .find(|folder| folder.join(".cargo-lock").exists())
+        .expect("the program is in a target directory")
+        .to_path_buf()
 }

@@ -194,7 +194,7 @@ impl Process {
 /// In a test that failed, the end of the process's log is printed: it names the cause more often
 /// than the assertion does.
 impl Drop for Process {
-    #[expect(clippy::print_stderr, reason = "the output of a failed test")]
+    #[allow(clippy::print_stderr, reason = "the output of a failed test")]
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {

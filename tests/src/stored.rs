@@ -115,7 +115,7 @@ impl Fixture {
         }
 
         // A test opens several, and its failure does not tell which.
-        #[expect(clippy::print_stderr, reason = "shown only if the test fails")]
+        #[allow(clippy::print_stderr, reason = "shown only if the test fails")]
         {
             eprintln!("opening {case} of {}", release.commit);
         }

@@ -86,15 +86,15 @@ pub const NPM: Tool = Tool::new(
     "npm",
     Source::Npm(&[
         "consul@2.0.1",
-        "express@5.1.0",
+        "express@5.3.0",
         "@grpc/grpc-js@1.14.7",
         "@grpc/grpc-js-xds@1.14.1",
         "playwright-core@1.66.1",
-        "axe-core@4.14.1",
+        "axe-core@4.14.2",
         "typescript@7.1.2",
         "prettier@3.10.3",
         "preact@11.3.0",
-        "@preact/signals@2.11.4",
+        "@preact/signals@2.12.0",
         "htm@3.1.1",
     ]),
 );
@@ -135,17 +135,16 @@ pub const JAVA_CONSUL: Tool = Tool::new(
 /// out of the lock file.
 pub const RS_CONSUL: Tool = Tool::new("rs-consul", Source::CargoProject("tests/interop/rs_consul"));
 
-/// Rust with the standard libraries of other systems, in a version for which conda-forge has them
-/// all. It has none for Windows with MinGW, so that one is built from the sources.
+/// Rust with the standard libraries of macOS and Windows, in the last version of conda-forge. It
+/// has none for Windows with MinGW, so that one is built from the sources.
 pub const CROSS_RUST: Tool = Tool::new(
     "cross-rust",
     Source::CondaWithoutDependencies(&[
-        "rust=1.94.0",
-        "rust-src=1.94.0",
-        "rust-std-aarch64-apple-darwin=1.94.0",
-        "rust-std-aarch64-unknown-linux-gnu=1.94.0",
-        "rust-std-x86_64-pc-windows-msvc=1.94.0",
-        "rust-std-x86_64-unknown-linux-gnu=1.94.0",
+        "rust=1.96.0",
+        "rust-src=1.96.0",
+        "rust-std-aarch64-apple-darwin=1.96.0",
+        "rust-std-x86_64-pc-windows-msvc=1.96.0",
+        "rust-std-x86_64-unknown-linux-gnu=1.96.0",
     ]),
 );
 

@@ -51,7 +51,6 @@ impl Invocation {
     }
 
     /// Runs the command, which must be defined in this crate.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         self.exit_codes.report(command::run(
             &self.matches,
@@ -63,7 +62,6 @@ impl Invocation {
 
 impl ExitCodes {
     /// Prints the error of a command, and returns the exit code of its result.
-    #[must_use]
     pub fn report(self, result: CommandResult) -> ExitCode {
         ExitCode::from(result.unwrap_or_else(|failure| {
             output::print_error(&failure);

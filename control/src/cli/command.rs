@@ -36,7 +36,6 @@ impl DataCommand {
 }
 
 /// Runs the command line and returns the exit code.
-#[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let invocation = match Invocation::parse(arguments.collect(), definition_for) {
         Ok(invocation) => invocation,

@@ -88,11 +88,9 @@ impl Limiter {
         let shared = &self.shared;
         let limit = self.limit();
 
-        let entered = shared
-            .in_flight
-            .fetch_update(Relaxed, Relaxed, |in_flight| {
-                (in_flight < limit).then_some(in_flight + 1)
-            });
+        let entered = shared.in_flight.try_update(Relaxed, Relaxed, |in_flight| {
+            (in_flight < limit).then_some(in_flight + 1)
+        });
         let Ok(in_flight_before) = entered else {
             shared.refused.fetch_add(1, Relaxed);
             // A refusal shows that calls reach the limit.

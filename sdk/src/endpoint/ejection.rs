@@ -357,7 +357,7 @@ impl EjectionState {
         let percent = u64::from(self.rule.share_max.min(100));
         let limit = (eligible * percent / 100).max(1);
         self.soft
-            .fetch_update(Relaxed, Relaxed, |soft| {
+            .try_update(Relaxed, Relaxed, |soft| {
                 (u64::from(soft) < limit).then_some(soft + 1)
             })
             .is_ok()

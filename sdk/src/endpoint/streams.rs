@@ -27,7 +27,7 @@ impl Streams {
     pub(crate) fn begin(&self, begun_us: u64) {
         let period = begun_us / PERIOD_US;
         // If the word has a later period, the call is not young any more.
-        _ = self.word_of(period).fetch_update(Relaxed, Relaxed, |word| {
+        _ = self.word_of(period).try_update(Relaxed, Relaxed, |word| {
             let counted = word.max(period << 32);
             (counted >> 32 == period).then_some(counted + 1)
         });
@@ -40,7 +40,7 @@ impl Streams {
         self.open.fetch_sub(1, Relaxed);
 
         let period = begun_us / PERIOD_US;
-        _ = self.word_of(period).fetch_update(Relaxed, Relaxed, |word| {
+        _ = self.word_of(period).try_update(Relaxed, Relaxed, |word| {
             (word >> 32 == period).then(|| word - 1)
         });
     }

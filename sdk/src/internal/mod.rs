@@ -93,6 +93,8 @@ pub mod name {
 pub mod net {
     #[cfg(feature = "web")]
     pub use crate::net::WebClient;
+    #[cfg(feature = "tls")]
+    pub use crate::net::crypto_provider;
     pub use crate::net::{
         Bounds, Chunk, ConnectError, FileVersion, Pool, PooledConnection, ReplayBody, SendError,
         Stream, UpgradedStream, UploadStalled, discard, find_header, has_header, is_grpc,

@@ -70,7 +70,7 @@ impl LoadReporter {
         let more = |in_flight| admits(in_flight, bound).then(|| in_flight + 1);
         self.shared
             .in_flight
-            .fetch_update(Relaxed, Relaxed, more)
+            .try_update(Relaxed, Relaxed, more)
             .ok()
             .map(|before| self.serving(before))
     }

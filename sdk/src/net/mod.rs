@@ -47,7 +47,7 @@ pub use connect::ConnectError;
 pub(crate) use connect::cause_of_connect_error;
 pub(crate) use connect::open;
 #[cfg(feature = "tls")]
-pub(crate) use crypto::crypto_provider;
+pub use crypto::crypto_provider;
 pub use dialer::Stream;
 pub use dialer::{Dialer, Memory, MemoryListener, memory};
 pub use discard_body::discard;

@@ -264,7 +264,7 @@ mod tests {
             }
         });
         let proxies = Matcher::builder().http(format!("http://a:b@{address}"));
-        let client = WebClient::with_proxies(None, LIMIT, proxies.build());
+        let client = WebClient::with_proxies(None, LIMIT, proxies.build_lossy());
 
         for (url, line, has_credentials) in [
             (

@@ -71,10 +71,9 @@ async fn first_frame(
 
     // A setting is an identifier of two bytes and a value of four. The last occurrence counts.
     let mut streams = STREAMS_DEFAULT;
-    for setting in settings.chunks_exact(SETTING_BYTES) {
-        if u16::from_be_bytes([setting[0], setting[1]]) == STREAMS {
-            let value = u32::from_be_bytes([setting[2], setting[3], setting[4], setting[5]]);
-            streams = value.min(STREAMS_DEFAULT);
+    for &[high, low, value @ ..] in settings.as_chunks::<SETTING_BYTES>().0 {
+        if u16::from_be_bytes([high, low]) == STREAMS {
+            streams = u32::from_be_bytes(value).min(STREAMS_DEFAULT);
         }
     }
     Ok(Some(streams))

@@ -65,7 +65,7 @@ impl RetryBudget {
     /// Withdraws a retry at `now`; false when the budget is exhausted.
     #[must_use]
     pub fn withdraw(&self, now: Instant) -> bool {
-        let saved = self.saved.fetch_update(Relaxed, Relaxed, |saved| {
+        let saved = self.saved.try_update(Relaxed, Relaxed, |saved| {
             (saved >= RETRY).then_some(saved - RETRY)
         });
         saved.is_ok() || self.withdraw_reserve(now)
@@ -84,7 +84,7 @@ impl RetryBudget {
         let oldest_us = now_us.saturating_sub(RESERVE_SECONDS * MICROS_PER_SECOND);
 
         self.spent_until
-            .fetch_update(Relaxed, Relaxed, |spent_until_us| {
+            .try_update(Relaxed, Relaxed, |spent_until_us| {
                 let until_us = spent_until_us.max(oldest_us) + cost_us;
                 (until_us <= now_us).then_some(until_us)
             })

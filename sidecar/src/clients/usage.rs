@@ -63,7 +63,7 @@ impl Clients {
     pub(crate) fn sweep(&self) {
         self.0.lock().retain(|_, usage| {
             let forget = |count: u32| (count > 0).then(|| count.saturating_sub(FORGOTTEN_MAX));
-            let had_cancelled = usage.cancelled.fetch_update(Relaxed, Relaxed, forget);
+            let had_cancelled = usage.cancelled.try_update(Relaxed, Relaxed, forget);
             had_cancelled.is_ok() || Arc::strong_count(usage) > 1
         });
     }
@@ -104,7 +104,7 @@ impl Usage {
 }
 
 fn add_within(count: &AtomicU32, max: u32) -> bool {
-    let added = count.fetch_update(Relaxed, Relaxed, |count| (count < max).then(|| count + 1));
+    let added = count.try_update(Relaxed, Relaxed, |count| (count < max).then(|| count + 1));
     added.is_ok()
 }
 

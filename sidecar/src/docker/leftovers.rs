@@ -18,7 +18,7 @@ pub(super) async fn keep_removing(
 ) -> Infallible {
     // Before that, the row of a running container would look like a leftover.
     if wanted.wait_for(|wanted| wanted.is_complete).await.is_err() {
-        return std::future::pending().await;
+        match std::future::pending::<Infallible>().await {}
     }
 
     let mut has_failed = false;

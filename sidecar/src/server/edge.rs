@@ -192,7 +192,7 @@ impl Edge {
     /// Follows the entry and reports the state. It may be cancelled at any time, and never resolves.
     pub(super) async fn follow(edge: &mut Option<Edge>, config: &Config) -> Infallible {
         let (Some(edge), Some(settings)) = (edge, &config.edge) else {
-            return pending().await;
+            match pending::<Infallible>().await {}
         };
         loop {
             tokio::select! {

@@ -139,7 +139,7 @@ impl AccessLog {
         let one_more = |count| (count < FOLLOWERS_MAX).then_some(count + 1);
         self.shared
             .followers
-            .fetch_update(Relaxed, Relaxed, one_more)
+            .try_update(Relaxed, Relaxed, one_more)
             .ok()?;
         Some(Follower {
             lines: self.followed.subscribe(),

@@ -221,7 +221,9 @@ fn the_checker_agrees_with_a_search_through_every_order() {
         let mut times: Vec<u64> = (0..12).collect();
         dice.shuffle(&mut times);
         let history: Vec<Event<Op>> = times
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .enumerate()
             .map(|(number, pair)| {
                 let sent = pair[0].min(pair[1]);

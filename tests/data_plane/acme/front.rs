@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use callboard::internal::net::crypto_provider;
 use http::header::CONTENT_LENGTH;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -45,10 +46,14 @@ impl Front {
         let key = PrivateKeyDer::from_pem_file(pebble.api_key()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone()).unwrap();
-        let client = ClientConfig::builder()
+        let client = ClientConfig::builder_with_provider(crypto_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("ring has all versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let server = ServerConfig::builder()
+        let server = ServerConfig::builder_with_provider(crypto_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("ring has all versions")
             .with_no_client_auth()
             .with_single_cert(vec![certificate], key);
         let acceptor = TlsAcceptor::from(Arc::new(server.unwrap()));

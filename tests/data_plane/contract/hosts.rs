@@ -97,7 +97,6 @@ impl Hosts {
 }
 
 /// Prints a line for the test that started this process.
-#[expect(clippy::print_stdout, reason = "the test reads the output")]
 fn say(text: &str) {
     println!("{SAID}{text}");
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use callboard::internal::net::crypto_provider;
 use callboard_tests::node::Node;
 use callboard_tests::tls::certificates;
 use http_body_util::Full;
@@ -13,7 +14,6 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
@@ -38,7 +38,7 @@ fn acceptor(directory: &Path) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_file(directory.join("dc1-server-consul-0.pem"));
     let key = PrivateKeyDer::from_pem_file(directory.join("dc1-server-consul-0-key.pem"));
     let chain = vec![certificate.expect("the certificate is PEM")];
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("the provider has these versions")
         .with_no_client_auth()

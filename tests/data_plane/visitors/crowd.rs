@@ -1,5 +1,4 @@
 //! Three times as many visitors as a proxy has room for, and the conformance of HTTP/2.
-#![expect(clippy::print_stdout, reason = "prints the figures")]
 
 use std::collections::HashMap;
 use std::net::TcpStream;

@@ -188,7 +188,6 @@ impl Engine {
 }
 
 impl Drop for Engine {
-    #[expect(clippy::print_stderr, reason = "a second panic would hide the first")]
     fn drop(&mut self) {
         let logs = if std::thread::panicking() {
             "docker compose ps --all; docker compose logs --tail 25"

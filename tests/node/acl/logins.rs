@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use callboard::internal::net::crypto_provider;
 use callboard_tests::http::{Http, Reply};
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::tls::certificates;
@@ -36,7 +37,7 @@ impl Remote {
         certificates(directory.path());
         let chain = vec![CertificateDer::from_pem_file(file("dc1-server-consul-0.pem")).unwrap()];
         let key = PrivateKeyDer::from_pem_file(file("dc1-server-consul-0-key.pem")).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use callboard::internal::net::crypto_provider;
 use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
@@ -54,7 +55,7 @@ impl KeyIdentity {
         let public = CertificateDer::from(public.to_vec());
         let pair = Arc::new(CertifiedKey::new(vec![public.clone()], private));
 
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let verifier = Arc::new(SameKey {
             public,
             algorithms: provider.signature_verification_algorithms,

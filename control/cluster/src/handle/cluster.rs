@@ -105,7 +105,7 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the write took effect.
     pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
-        self.propose_with(Some(caller).filter(|_| !self.is_server()), command)
+        self.propose_with((!self.is_server()).then_some(caller), command)
             .await
     }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use callboard::internal::net::crypto_provider;
 use callboard_common::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
 };
@@ -204,7 +205,7 @@ fn without_certificate(authority: &Issued) -> Arc<ClientConfig> {
                 .unwrap(),
         )
         .unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap();

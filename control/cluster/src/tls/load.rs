@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use callboard::internal::config::read_bounded;
+use callboard::internal::net::crypto_provider;
 use callboard_common::tls::check_renewal;
 use callboard_common::tls::issue::Issued;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ResolvesServerCertUsingSni, WebPkiClientVerifier};
@@ -213,7 +214,7 @@ pub(super) fn versions(settings: &TlsSettings) -> &'static [&'static SupportedPr
 }
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(crypto_provider())
 }
 
 fn roots(purpose: Purpose, material: &Material) -> Result<Arc<RootCertStore>, TlsError> {

@@ -5,6 +5,7 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard::internal::net::crypto_provider;
 use callboard_cluster::Cluster;
 use callboard_proto::config_entry::Action;
 use callboard_registry::{CaRoot, Command, ConnectCommand, Hidden};
@@ -32,7 +33,7 @@ fn verified(chain: &str, trusted: &CaRoot) -> Result<(), rustls::Error> {
     store
         .add(certificates(&trusted.certificate).remove(0))
         .unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(store), provider)
         .build()
         .unwrap();

@@ -116,7 +116,7 @@ impl InstanceCache {
         InstanceCache {
             view,
             only_passing,
-            sets: Cache::with_weighter(SETS_MAX, ROWS_MAX as u64, ByRows),
+            sets: Cache::with_weighter(ROWS_MAX as u64, ByRows),
         }
     }
 

@@ -60,7 +60,6 @@ fn nothing(place: FoundIn) -> RowsByType {
 
 impl Finder {
     /// Handles the lookups of client agents, with the permissions of each agent's token.
-    #[must_use]
     pub fn for_agents(self) -> NameLookup {
         Box::new(move |agent, bytes| {
             let finder = self.clone();

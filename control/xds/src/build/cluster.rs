@@ -201,8 +201,8 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
         .as_ref()
         .map(|least| LeastRequest {
             // gRPC and Envoy refuse fewer than two choices.
-            choice_count: Some(least.choice_count.clamp(2, CHOICES_MAX))
-                .filter(|_| least.choice_count > 0),
+            choice_count: (least.choice_count > 0)
+                .then(|| least.choice_count.clamp(2, CHOICES_MAX)),
         });
 
     match (

@@ -284,7 +284,7 @@ impl EndpointStats {
         let before = self
             .counts
             .failures_in_row
-            .fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(1)))
+            .try_update(Relaxed, Relaxed, |count| Some(count.saturating_add(1)))
             .unwrap_or(u16::MAX);
         u32::from(before) + 1
     }

@@ -233,7 +233,7 @@ impl Host {
             );
         let mut after = before.clone();
         if !matches!(apply(&mut after, command.clone()), Outcome::Refused(_)) {
-            let written = Some(&self.registry).filter(|_| written);
+            let written = written.then_some(&self.registry);
             let effect = Effect {
                 before: &before,
                 after: &after,

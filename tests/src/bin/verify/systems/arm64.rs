@@ -5,9 +5,9 @@ use std::process::Command;
 
 use callboard_tests::binaries::workspace;
 
-use super::compile::{builds, cargo_for, check_packages};
+use super::compile::{builds, check_packages, own_cargo_for};
 use crate::install::{self, Package};
-use crate::step::{EVERY_TARGET, Outcome, Stop, all, run};
+use crate::step::{EVERY_TARGET, Outcome, Stop, all, missing, run};
 
 const TARGET: &str = "aarch64-unknown-linux-gnu";
 const LINKER: &str = "aarch64-linux-gnu-gcc";
@@ -40,7 +40,11 @@ pub(crate) fn check() -> Outcome {
 }
 
 fn cargo() -> Result<Command, Stop> {
-    let mut cargo = cargo_for(TARGET)?;
+    let mut cargo = own_cargo_for(TARGET)?.ok_or_else(|| {
+        missing(format!(
+            "no Rust for {TARGET}: run `rustup target add {TARGET}`"
+        ))
+    })?;
     cargo.arg(format!("--config=target.{TARGET}.linker='{LINKER}'"));
     Ok(cargo)
 }

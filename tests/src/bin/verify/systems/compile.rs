@@ -13,6 +13,9 @@ use crate::step::{EVERY_TARGET, Outcome, Stop, all, metadata, missing, output};
 const MACOS: &str = "aarch64-apple-darwin";
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
+/// [`CROSS_RUST`] is older than the workspace requires.
+pub(super) const IGNORE_RUST_VERSION: &str = "--ignore-rust-version";
+
 /// The packages whose build scripts compile C.
 const WITH_C: [&str; 2] = ["libmimalloc-sys", "ring"];
 
@@ -32,6 +35,7 @@ pub(crate) fn check() -> Outcome {
 pub(super) fn check_packages(mut cargo: Command, packages: &[&str]) -> Result<(), String> {
     cargo
         .args(["check", "--quiet", "--keep-going", "--all-features"])
+        .arg(IGNORE_RUST_VERSION)
         .args(packages);
     let checked = output(&mut cargo)?;
 
@@ -48,16 +52,12 @@ pub(super) fn builds() -> PathBuf {
     workspace().join("target/systems")
 }
 
-/// Returns a cargo that compiles for a target: the user's own if it can, as after `rustup target
-/// add`.
-pub(super) fn cargo_for(target: &str) -> Result<Command, Stop> {
+/// Returns the user's own cargo if it can compile for a target, as after `rustup target add`.
+pub(super) fn own_cargo_for(target: &str) -> Result<Option<Command>, String> {
     let printed =
         output(Command::new("rustc").args(["--print=target-libdir", "--target", target]))?;
-    if Path::new(String::from_utf8_lossy(&printed.stdout).trim()).is_dir() {
-        Ok(with_target(cargo(&[]), target))
-    } else {
-        installed_cargo_for(target)
-    }
+    let has_target = Path::new(String::from_utf8_lossy(&printed.stdout).trim()).is_dir();
+    Ok(has_target.then(|| with_target(cargo(&[]), target)))
 }
 
 /// Installs [`CROSS_RUST`], and returns its cargo.
@@ -79,7 +79,10 @@ fn with_target(mut cargo: Command, target: &str) -> Command {
 
 /// Returns a cargo that needs no C compiler for the target. It can check, but not link.
 fn without_c(target: &str) -> Result<Command, Stop> {
-    let mut cargo = cargo_for(target)?;
+    let mut cargo = match own_cargo_for(target)? {
+        Some(cargo) => cargo,
+        None => installed_cargo_for(target)?,
+    };
 
     let metadata = metadata(&["--filter-platform", target])?;
     let libraries = metadata["packages"]

@@ -14,7 +14,7 @@ use callboard_tests::tools::CROSS_RUST;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::compile::{builds, installed_cargo_for};
+use super::compile::{IGNORE_RUST_VERSION, builds, installed_cargo_for};
 use crate::install::{self, Package};
 use crate::step::{Outcome, Stop, all, run};
 
@@ -69,7 +69,7 @@ fn build_example() -> Result<PathBuf, Stop> {
     run(installed_cargo_for(TARGET)?
         .current_dir(project)
         .env("RUSTC_BOOTSTRAP", "1")
-        .args(["build", "--quiet", "-Zbuild-std"]))?;
+        .args(["build", "--quiet", "-Zbuild-std", IGNORE_RUST_VERSION]))?;
     Ok(builds().join(TARGET).join("debug/greeter.exe"))
 }
 
