@@ -26,7 +26,7 @@ use crate::tower::FlightLayer;
 #[derive(Clone)]
 pub(super) struct Probes {
     pub(super) flight: FlightLayer,
-    /// Set when the registration is confirmed.
+    /// Set when the start has stopped waiting for the registry.
     pub(super) registration: Arc<OnceLock<watch::Receiver<RegistrationState>>>,
 }
 

@@ -25,7 +25,9 @@ use crate::client::Client;
 use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, ReportLoadLayer, Responder};
 use crate::rate_limit::RateLimitLayer;
-use crate::registration::{Drain, Drained, InFlight, Registered, Service, time_to_end_streams};
+use crate::registration::{
+    Drain, Drained, InFlight, Patience, Registered, Service, time_to_end_streams,
+};
 use crate::tower::FlightLayer;
 
 /// How long a drain waits for connections without a request.
@@ -251,26 +253,31 @@ pub struct Registering {
 
 impl Registering {
     /// Starts to serve and then registers, so that callers reach the instance as soon as they find
-    /// it.
+    /// it. While the registry is away, it returns after 30 s, and the registration goes on in the
+    /// background: see [`Registered::state`].
     ///
     /// # Errors
-    /// As [`Client::register`], and [`Error::Config`] when the listener has no address. The server
-    /// is stopped then.
+    /// [`Error::Status`] when the registry refuses the instance (4xx), [`Error::Config`] for a
+    /// setting that cannot be used, and [`Error::NotRegistered`] only if [`Service::patience`] is
+    /// set. In the mesh, also as [`Client::mesh`]. The server is stopped then.
     pub async fn start(self) -> Result<Serving, Error> {
         let Launched {
             server,
             client,
             service,
         } = self.launch().await?;
-        let registered = client.register(service).await?;
+        let give_way = tokio::time::sleep(Patience::DEFAULT_WAIT);
+        let registered = register_server(&client, service, give_way).await?;
         Ok(server.with_registration(registered))
     }
 
-    /// Serves and registers, waits for `signal`, and leaves without losing a call.
+    /// Serves and registers, waits for `signal`, and leaves without losing a call. While the
+    /// registry is away, it serves, and goes on trying to register.
     ///
     /// # Errors
-    /// As [`Self::start`]. A signal before the registration is confirmed is not an error: the
-    /// server finishes its requests, and the instance is deregistered.
+    /// As [`Self::start`], also if the refusal follows an outage. A signal before the
+    /// registration is confirmed is not an error: the server finishes its requests, and the
+    /// instance is deregistered.
     pub async fn run_until_drained<S: Future>(self, signal: S) -> Result<Drained, Error> {
         let Launched {
             server,
@@ -280,7 +287,7 @@ impl Registering {
 
         let mut signal = std::pin::pin!(signal);
         let registered = tokio::select! {
-            registered = client.register(service) => registered?,
+            registered = register_server(&client, service, std::future::pending()) => registered?,
             _ = &mut signal => {
                 server.probes.flight.leave();
                 let grace = server.drain.grace;
@@ -392,6 +399,26 @@ impl Registering {
             service: service.bound(address).in_flight(in_flight),
         })
     }
+}
+
+/// Registers a running server, and waits for the registry's decision until `give_way` completes.
+///
+/// An outage is no error: callers that knew the instance before a restart are calling it already.
+async fn register_server(
+    client: &Client,
+    service: Service,
+    give_way: impl Future<Output = ()>,
+) -> Result<Registered, Error> {
+    if service.patience != Patience::Default {
+        return client.register(service).await;
+    }
+
+    let registered = client.register(service.in_background()).await?;
+    tokio::select! {
+        decision = registered.confirmed() => decision?,
+        () = give_way => {}
+    }
+    Ok(registered)
 }
 
 /// Obtains the identity of a service, and returns a listener that authenticates its callers.
@@ -514,8 +541,8 @@ impl Server {
     }
 }
 
-/// A running and registered server. If it is dropped instead of drained, it stops accepting and
-/// deregisters in the background.
+/// A running server with its registration. If it is dropped instead of drained, it stops accepting
+/// and deregisters in the background.
 #[must_use = "dropping it ends the server"]
 pub struct Serving {
     server: Server,

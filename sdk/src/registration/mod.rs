@@ -17,6 +17,7 @@ mod mark;
 mod observed_state;
 mod own_instance;
 mod own_row;
+mod patience;
 pub(crate) mod quiet_stream;
 mod reconcile;
 mod reconcile_plan;
@@ -32,6 +33,8 @@ pub(crate) use finding::Finding;
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
 pub(crate) use own_instance::OwnInstance;
+#[cfg(feature = "axum")]
+pub(crate) use patience::Patience;
 pub(crate) use register::{RegistrationContext, register};
 pub use registered::Drained;
 pub(crate) use registered::{Drain, Registered};

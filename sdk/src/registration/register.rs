@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::identity::Identity;
 use super::in_process_check::InProcessCheck;
 use super::observed_state::{FindWatch, ObservedState};
+use super::patience::Patience;
 use super::reconcile::Reconciler;
 use super::reconcile_plan::{PlanSettings, ReconcilePlan};
 use super::registered::Registered;
@@ -55,11 +56,13 @@ pub(crate) async fn register(
         });
     }
 
-    let timeout = service.patience;
+    let patience = service.patience;
     let instance = service.instance_id().to_owned();
     let guard = start(context, service);
-    let Some(timeout) = timeout else {
-        return Ok(guard);
+    let timeout = match patience {
+        Patience::Default => Patience::DEFAULT_WAIT,
+        Patience::Limited(time) => time,
+        Patience::Background => return Ok(guard),
     };
 
     match tokio::time::timeout(timeout, guard.confirmed()).await {

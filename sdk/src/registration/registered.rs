@@ -123,7 +123,7 @@ impl Registered {
     }
 
     /// Waits until the registry has confirmed or refused the registration.
-    pub(super) async fn confirmed(&self) -> Result<(), Error> {
+    pub(crate) async fn confirmed(&self) -> Result<(), Error> {
         let state = self
             .wait_for(|state| state.phase != Phase::Registering)
             .await;

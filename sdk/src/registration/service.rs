@@ -12,6 +12,7 @@ use callboard_proto::instance::STARTED_META;
 
 use super::in_flight::InFlight;
 use super::in_process_check::InProcessCheck;
+use super::patience::Patience;
 use super::start_time::start_time_s;
 
 /// An instance to be registered.
@@ -38,7 +39,7 @@ pub struct Service {
     pub(super) status: CheckStatus,
     pub(super) output: String,
     pub(super) probes: Vec<InProcessCheck>,
-    pub(super) patience: Option<Duration>,
+    pub(crate) patience: Patience,
     pub(super) limits: CheckRequest,
     pub(super) in_flight: InFlight,
     pub(super) stuck_after: Option<Duration>,
@@ -82,7 +83,7 @@ impl Service {
             status: CheckStatus::Passing,
             output: String::new(),
             probes: Vec::new(),
-            patience: Some(Duration::from_secs(30)),
+            patience: Patience::Default,
             limits: CheckRequest::default(),
             in_flight: InFlight::default(),
             stuck_after: None,
@@ -332,15 +333,16 @@ impl Service {
     }
 
     /// Sets how long [`crate::Client::register`] waits for the confirmation, 30 s by default.
+    /// If it is set, a server of `axum::serve` or `tonic::serve` gives up after this time too.
     pub fn patience(mut self, time: Duration) -> Self {
-        self.patience = Some(time);
+        self.patience = Patience::Limited(time);
         self
     }
 
     /// Makes [`crate::Client::register`] return immediately. The instance is registered as soon as
     /// possible; failures, refusals included, appear in [`super::Registered::state`].
     pub fn in_background(mut self) -> Self {
-        self.patience = None;
+        self.patience = Patience::Background;
         self
     }
 

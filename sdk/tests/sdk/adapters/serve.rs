@@ -9,9 +9,10 @@ use axum::routing::get;
 use callboard::axum::Serve;
 use callboard::balance::Policy;
 use callboard::call::TIMEOUT;
-use callboard::testing::Registry;
+use callboard::registration::{Phase, RegistrationState};
+use callboard::testing::{Fault, Registry};
 use callboard::tonic::{Channel, Serving};
-use callboard::{Client, Drain, Service};
+use callboard::{Client, Drain, Error, Service};
 use http::{HeaderMap, Request};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::service::Routes;
@@ -200,4 +201,91 @@ async fn a_timeout_that_a_grpc_server_reports_is_not_one_of_its_check() {
     let report = callboard::internal::check::probe(&definition.unwrap(), &context).await;
     assert!(report.output.contains("deadline exceeded"), "{report:?}");
     assert_eq!(report.cause, Cause::Other);
+}
+
+/// Returns a server of axum and one of tonic, each with its address.
+async fn both_servers() -> [(Serve, SocketAddr); 2] {
+    let (first, second) = (listener().await, listener().await);
+    let addresses = (first.local_addr().unwrap(), second.local_addr().unwrap());
+    [
+        (callboard::axum::serve(first, Router::new()), addresses.0),
+        (
+            callboard::tonic::serve(second, Routes::default()),
+            addresses.1,
+        ),
+    ]
+}
+
+/// Much longer than `Client::register` waits.
+const OUTAGE: Duration = Duration::from_secs(300);
+
+#[tokio::test(start_paused = true)]
+async fn a_server_outlasts_an_outage_and_registers_after_it() {
+    for (serve, address) in both_servers().await {
+        let registry = Registry::start();
+        registry.fault("", "/", Fault::Close);
+        let client = registry.client().unwrap();
+        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+        let server = serve.register(&client, Service::new("web").id("web-1"));
+        let running = tokio::spawn(server.run_until_drained(stopped));
+
+        tokio::time::sleep(OUTAGE).await;
+        assert!(!running.is_finished());
+        drop(std::net::TcpStream::connect(address).unwrap());
+
+        registry.heal();
+        registry.until(|it| it.instance("web-1").is_some()).await;
+        registry.until(|it| !it.beats().is_empty()).await;
+        drop(stop);
+        assert!(running.await.unwrap().unwrap().deregistered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn start_returns_during_an_outage_and_the_registration_goes_on() {
+    for (serve, _) in both_servers().await {
+        let registry = Registry::start();
+        registry.fault("", "/", Fault::Close);
+        let serving = start(&registry.client().unwrap(), "web", serve).await;
+        let registered = serving.registered();
+        assert_eq!(registered.state().phase, Phase::Registering);
+
+        registry.heal();
+        let is_registered = |state: &RegistrationState| state.phase == Phase::Registered;
+        registered.wait_for(is_registered).await;
+        assert!(registry.has(registered.id()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denied_token_ends_a_server_at_once_and_also_after_an_outage() {
+    for outage in [Duration::ZERO, OUTAGE] {
+        for (serve, _) in both_servers().await {
+            let registry = Registry::start();
+            registry.fault("", "/", Fault::Close);
+            let server = serve.register(&registry.client().unwrap(), Service::new("web"));
+            let running = tokio::spawn(server.run_until_drained(std::future::pending::<()>()));
+            if !outage.is_zero() {
+                tokio::time::sleep(outage).await;
+            }
+
+            registry.heal();
+            registry.fault("", "/", Fault::Status(403, "Permission denied"));
+            let denied_at = tokio::time::Instant::now();
+            let error = running.await.unwrap().unwrap_err();
+            assert_eq!(error.status(), Some(http::StatusCode::FORBIDDEN), "{error}");
+            assert!(!outage.is_zero() || denied_at.elapsed() < Duration::from_secs(5));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_gives_up_after_the_patience_that_its_program_has_set() {
+    let registry = Registry::start();
+    registry.fault("", "/", Fault::Close);
+    let service = Service::new("web").patience(Duration::from_secs(5));
+    let server = callboard::axum::serve(listener().await, Router::new())
+        .register(&registry.client().unwrap(), service);
+    let ended = server.run_until_drained(std::future::pending::<()>()).await;
+    assert!(matches!(ended, Err(Error::NotRegistered { .. })));
 }
