@@ -33,6 +33,8 @@ macro_rules! page {
 }
 
 #[doc = page!("docs/guide.md")]
+// A reader who pastes a block gets no warning about its results.
+#[doc(test(attr(allow(unused), deny(unused_must_use))))]
 pub mod guide {
     #[doc = page!("docs/migrate.md")]
     pub mod migrate {}

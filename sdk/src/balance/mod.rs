@@ -39,6 +39,7 @@ mod filter;
 mod group_weight;
 mod guard;
 pub mod hash;
+mod key;
 mod localities;
 mod locality;
 #[cfg(test)]
@@ -64,6 +65,7 @@ pub use endpoint_set::EndpointSet;
 pub(crate) use group_weight::{Diversion, GroupWeight, bad_rate};
 pub(crate) use guard::EndListener;
 pub use guard::{NoEndpoint, PickGuard};
+pub use key::Key;
 pub use owners::Owners;
 pub use picker::{PickContext, Picker};
 pub use policy::{BuildPicker, Policy};

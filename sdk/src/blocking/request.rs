@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::runtime::Runtime;
+use crate::balance::Key;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::request::Body;
@@ -158,8 +159,8 @@ impl RequestBuilder {
     }
 
     /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for
-    /// the policy.
-    pub fn hash_key(self, key: impl AsRef<[u8]>) -> Self {
+    /// the policy. The key is text, bytes or an integer.
+    pub fn hash_key<const IS_INTEGER: bool>(self, key: impl Key<IS_INTEGER>) -> Self {
         Self {
             inner: self.inner.hash_key(key),
             ..self

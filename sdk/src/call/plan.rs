@@ -21,7 +21,7 @@ use super::span::CallSpan;
 use super::telemetry;
 use super::time_limits::TimeLimits;
 use super::trace_context::{inherited_trace_id, trace_id};
-use crate::balance::{Balancer, PickGuard, PickRequest, hash};
+use crate::balance::{Balancer, Key, PickGuard, PickRequest};
 use crate::endpoint::{CallRecord, ClientId, EjectionState, EndedCall, Expected, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
@@ -36,8 +36,8 @@ impl HashKey {
     /// Returns the hash of a key, such as a user's name:
     /// `request.extensions_mut().insert(HashKey::of("user:7"))`.
     #[must_use]
-    pub fn of(key: impl AsRef<[u8]>) -> Self {
-        Self(hash::key(key.as_ref()))
+    pub fn of<const IS_INTEGER: bool>(key: impl Key<IS_INTEGER>) -> Self {
+        Self(key.key_hash())
     }
 }
 

@@ -40,7 +40,6 @@ impl Default for Drain {
 
 /// The result of a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use]
 #[non_exhaustive]
 pub struct Drained {
     /// Whether all requests in flight finished within the grace time.

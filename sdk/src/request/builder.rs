@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::body::Body;
 use super::response::Response;
 use super::target::Target;
+use crate::balance::Key;
 use crate::call::{Deadline, HashKey};
 use crate::error::{Cause, Error};
 
@@ -145,8 +146,8 @@ impl RequestBuilder {
     }
 
     /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for
-    /// the policy.
-    pub fn hash_key(self, key: impl AsRef<[u8]>) -> Self {
+    /// the policy. The key is text, bytes or an integer.
+    pub fn hash_key<const IS_INTEGER: bool>(self, key: impl Key<IS_INTEGER>) -> Self {
         Self {
             hash: Some(HashKey::of(key)),
             ..self

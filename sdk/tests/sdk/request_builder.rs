@@ -11,6 +11,7 @@ use callboard::axum::{Serving, serve};
 use callboard::balance::Policy;
 use callboard::call::Reason;
 use callboard::testing::Registry;
+use callboard::tower::HashKey;
 use callboard::{Client, Error, Service, ServiceClient};
 use http::StatusCode;
 use tokio::net::TcpListener;
@@ -135,6 +136,17 @@ async fn a_hash_key_works_with_the_default_policy() {
         assert_eq!(endpoint(key).await, endpoint(key).await);
     }
     assert!(used.len() > 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_integer_is_the_same_key_as_its_text() {
+    let (_registry, _world, users) = scripted(status(200));
+    for id in 0..30_u64 {
+        let by_number = users.get("/").hash_key(id).send().await.unwrap();
+        let by_text = users.get("/").hash_key(id.to_string()).send().await;
+        assert_eq!(by_number.endpoint().id(), by_text.unwrap().endpoint().id());
+    }
+    assert_eq!(HashKey::of(-7), HashKey::of("-7"));
 }
 
 #[tokio::test]
