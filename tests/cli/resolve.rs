@@ -265,3 +265,70 @@ fn calls_to_an_instance_that_hangs_are_no_failover() {
     let status = run(&node, "status");
     assert_eq!(status.code, 0, "{status:?}");
 }
+
+#[test]
+fn every_name_of_a_caller_is_resolved() {
+    let node = Node::dev();
+    let primary = json!({"Tags": ["primary"], "Meta": {"callboard-ports": "sql=80,admin=81"}});
+    register(&node, "a", "db", json!({"Service": primary}));
+    register(&node, "b", "db", json!({}));
+    let redirect = json!({"Service": "db"});
+    write(
+        &node,
+        json!({"Kind": "service-resolver", "Name": "old", "Redirect": redirect}),
+    );
+    let query = json!({"Name": "best", "Service": {"Service": "db", "Tags": ["primary"]}});
+    let created = node
+        .http
+        .request("POST", "/v1/query", query.to_string().as_bytes());
+    let _ = created.expect("the node responds").ok();
+
+    for name in [
+        "db.service.consul",
+        "DB.service.dc1.consul.",
+        "old.service.dc1.consul",
+    ] {
+        check(&node, name, &[("a", 50, ""), ("b", 50, "")]);
+    }
+    let tagged = [("a", 100, ""), ("b", 0, "lacks the tag primary")];
+    for name in [
+        "primary.db.service.consul",
+        "primary.old.service.consul:5432",
+        "_db._primary.consul",
+        "primary.db",
+    ] {
+        check(&node, name, &tagged);
+    }
+    for name in ["best.query.consul", "best.query.dc1.consul"] {
+        check(&node, name, &[("a", 100, "")]);
+    }
+
+    let at_port = "db.service.admin.port.consul";
+    check(
+        &node,
+        at_port,
+        &[("a", 100, ""), ("b", 0, "lacks the port admin")],
+    );
+    let from_api = node.http.get(&format!("/v1/resolve/{at_port}")).json();
+    assert_eq!(from_api["Instances"][0]["Address"], "a.example:81");
+    assert_eq!(node.http.get("/v1/resolve/best.query.consul").status, 400);
+
+    let none = run(&node, "resolve backup.db.service.consul -explain");
+    assert!(
+        none.code == 8 && none.stdout.contains("lacks the tag backup"),
+        "{none:?}"
+    );
+    let far = run(&node, "resolve db.service.dc9.consul -explain");
+    assert!(
+        far.code == 8 && far.stdout.contains("cannot be read from its datacenter"),
+        "{far:?}"
+    );
+    check_error(
+        &node,
+        "resolve primary.bd.service.consul",
+        3,
+        "no service \"bd\"",
+    );
+    check_error(&node, "resolve primary.bd", 3, "no service \"primary.bd\"");
+    check_error(&node, "resolve worst.query.consul", 3, "Query not found");
+}

@@ -22,6 +22,8 @@ use callboard_proto::instance::UDP_META;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::called::Called;
+
 /// The kinds of config entries that clients follow.
 pub const RULE_KINDS: [EntryKind; 4] = [
     EntryKind::ServiceResolver,
@@ -137,14 +139,14 @@ struct Trace<'a> {
     standby: BTreeSet<String>,
 }
 
-/// Explains how a client would route a call to `service`: which rules apply, and which share of
+/// Explains how a client would route a call to a name: which rules apply, and which share of
 /// such calls each instance gets, or why it gets none.
 ///
 /// # Errors
 /// If the SDK cannot build the rules.
 pub fn explain(
     facts: Facts,
-    service: &str,
+    called: &Called,
     caller: &Caller<'_>,
 ) -> Result<Explanation, callboard::Error> {
     let Facts {
@@ -154,15 +156,17 @@ pub fn explain(
         cut_off,
     } = facts;
     let Caller { call, zone, key } = caller;
+    let service = called.service.as_str();
     let key = key.map(|key| hash::key(key.as_bytes()));
 
     // The SDK's own balancers and rules decide, on a fixed catalog, so that the explanation cannot
     // differ from what a client does.
     let catalog = Catalog::default();
     for (name, entries) in &instances {
-        catalog.set(name, entries.iter().map(watched_endpoint));
+        let endpoints = entries.iter().map(watched_endpoint);
+        catalog.set(name, endpoints.filter_map(|it| called.at_port(it)));
     }
-    let mut settings = BalancerSettings::default();
+    let mut settings = called.settings();
     settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
     // An application that passes a key is taken to choose its instance by that key.
     if key.is_some() {
@@ -202,7 +206,7 @@ pub fn explain(
 
     Ok(Explanation {
         service: service.to_owned(),
-        instances: instance_rows(&instances, &trace, &settings),
+        instances: instance_rows(&instances, called, &trace, &settings),
         steps: trace.steps,
     })
 }
@@ -223,6 +227,7 @@ fn route_step(routes: &[String], chosen: usize, service: &str) -> Option<String>
 /// shares come first.
 fn instance_rows(
     instances: &BTreeMap<String, Vec<WatchedEntry>>,
+    called: &Called,
     trace: &Trace<'_>,
     settings: &BalancerSettings,
 ) -> Vec<Instance> {
@@ -243,14 +248,16 @@ fn instance_rows(
             .collect();
 
         for entry in entries {
-            let found = watched_endpoint(entry);
+            let listed = watched_endpoint(entry);
+            let mismatch = called.mismatch(&listed);
+            let found = called.at_port(listed.clone()).unwrap_or(listed);
             let share = share(shares, name, &found);
             let reason = if share > 0.0 && found.is_busy() {
                 "none is healthy, and its check has only timed out".to_owned()
             } else if share > 0.0 {
                 String::new()
             } else if is_reached {
-                why_not(entry, &found, &targets, settings)
+                mismatch.unwrap_or_else(|| why_not(entry, &found, &targets, settings))
             } else if standby.contains(name) {
                 format!("{name} is a failover, which is not needed")
             } else {

@@ -9,8 +9,10 @@
 //! | --- | --- |
 //! | [`traffic`] | which services call each other, how the calls end, and which instances to avoid |
 //! | [`problems`] | what needs attention |
+//! | [`called`] | which instances a name selects |
 //! | [`explain`] | where one call goes, and why it leaves instances out |
 
+pub mod called;
 pub mod explain;
 pub mod problems;
 pub mod traffic;

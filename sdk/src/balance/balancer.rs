@@ -308,6 +308,7 @@ impl Balancer {
             healthy: snapshot.eligible_len(),
             aside: count(snapshot.ejected_len()),
             tried: count(tried),
+            exclusion: self.exclusion(snapshot),
             index: snapshot.index(),
             age: self.age(),
         }

@@ -425,6 +425,8 @@ pub struct NoEndpoint {
     pub aside: u32,
     /// Endpoints that this call had tried before.
     pub tried: u32,
+    /// Names the port, tag or filter that leaves no healthy endpoint, if one does.
+    pub exclusion: Option<String>,
     /// The registry's index of the snapshot; 0 before the first response.
     pub index: u64,
     /// Time since the registry last confirmed the snapshot.
@@ -440,6 +442,7 @@ impl fmt::Display for NoEndpoint {
             healthy,
             aside,
             tried,
+            exclusion,
             index,
             age,
         } = self;
@@ -458,7 +461,11 @@ impl fmt::Display for NoEndpoint {
             "no endpoint of {service} to call: {known} known, {healthy} healthy, {aside} ejected, \
              {tried} tried already (policy {policy}, snapshot at index {index}, confirmed \
              {age:.1?} ago)"
-        )
+        )?;
+        match exclusion {
+            Some(exclusion) => write!(f, "; {exclusion}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -565,6 +572,7 @@ mod tests {
             healthy: 2,
             aside: 1,
             tried: 2,
+            exclusion: None,
             index: 41,
             age: Duration::from_millis(1500),
         };

@@ -35,6 +35,7 @@ mod balancer;
 mod candidates;
 mod counter;
 mod endpoint_set;
+mod exclusion;
 mod filter;
 mod group_weight;
 mod guard;

@@ -49,7 +49,7 @@ impl Balancer {
         self.source().is_some()
     }
 
-    fn source(&self) -> Option<Arc<dyn SnapshotSource>> {
+    pub(super) fn source(&self) -> Option<Arc<dyn SnapshotSource>> {
         self.shared.source.get()?.upgrade()
     }
 
@@ -77,10 +77,15 @@ impl Balancer {
             });
         }
 
-        if snapshot.eligible_len() == 0
+        // The instances that the token may not see could be healthy, and meet the conditions.
+        let exclusion = self.exclusion(&snapshot);
+        if (snapshot.eligible_len() == 0 || exclusion.is_some())
             && let Some(hidden) = self.hidden()
         {
             return Some(hidden.into());
+        }
+        if let Some(exclusion) = exclusion {
+            return Some(exclusion.into());
         }
 
         let listed = snapshot.members().len();

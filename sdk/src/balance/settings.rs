@@ -54,15 +54,18 @@ pub struct BalancerSettings {
 pub struct EndpointFilter {
     name: Arc<str>,
     meets: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
+    /// The filters that [`Self::and`] has combined, so that an error can name one of them.
+    parts: Option<Arc<[EndpointFilter]>>,
 }
 
 impl EndpointFilter {
     /// Makes a filter. Filters with one name must be equal: the balancers of a service are
-    /// distinguished by it.
+    /// distinguished by it. The error of a call shows it, if the filter leaves no endpoint.
     pub fn new(name: &str, meets: impl Fn(&Endpoint) -> bool + Send + Sync + 'static) -> Self {
         Self {
             name: name.into(),
             meets: Arc::new(meets),
+            parts: None,
         }
     }
 
@@ -74,6 +77,24 @@ impl EndpointFilter {
             let mut tags = endpoint.tags().iter();
             tags.any(|candidate| candidate.eq_ignore_ascii_case(&tag))
         })
+    }
+
+    /// Makes the filter of the endpoints that meet both conditions.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        let name = format!("{} and {}", self.name, other.name);
+        let parts = [self.parts(), other.parts()].concat();
+        Self {
+            parts: Some(parts.into()),
+            ..Self::new(&name, move |endpoint| {
+                self.meets(endpoint) && other.meets(endpoint)
+            })
+        }
+    }
+
+    /// Returns the single conditions, in the order in which they were combined.
+    pub(super) fn parts(&self) -> &[Self] {
+        self.parts.as_deref().unwrap_or(std::slice::from_ref(self))
     }
 
     /// Returns the name.
@@ -115,12 +136,7 @@ impl BalancerSettings {
     pub(crate) fn narrowed(mut self, other: EndpointFilter) -> Self {
         self.only = Some(match self.only {
             None => other,
-            Some(first) => {
-                let name = format!("{} and {}", first.name(), other.name());
-                EndpointFilter::new(&name, move |endpoint| {
-                    first.meets(endpoint) && other.meets(endpoint)
-                })
-            }
+            Some(first) => first.and(other),
         });
         self
     }

@@ -16,4 +16,7 @@ pub(crate) trait SnapshotSource: Send + Sync {
 
     /// Returns the permission for lack of which instances are missing in the snapshot.
     fn hidden_by(&self) -> Option<HiddenBy>;
+
+    /// Returns how many instances are missing in the snapshot because they lack its named port.
+    fn without_port(&self) -> usize;
 }

@@ -508,7 +508,7 @@ fn target_settings(target: &Target, settings: &BalancerSettings) -> BalancerSett
     if let Some(subset) = &target.subset {
         let owned = subset.clone();
         let filter =
-            EndpointFilter::new(subset.definition(), move |endpoint| owned.holds(endpoint));
+            EndpointFilter::new(subset.description(), move |endpoint| owned.holds(endpoint));
         settings = settings.narrowed(filter);
     }
     settings

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::balance::probe_targets::ProbeTargets;
 use crate::balance::{Balancer, PickGuard};
-use crate::endpoint::{EjectionState, Load, OpenConnection, ProbePool};
+use crate::endpoint::{EjectionState, Endpoint, Load, OpenConnection, ProbePool};
 use crate::error::{Error, Rejection};
 use crate::snapshot::{Member, Snapshot};
 
@@ -22,6 +22,9 @@ pub trait BalancerExt {
 
     /// Returns an error if access control hides instances.
     fn hidden(&self) -> Option<Error>;
+
+    /// Names the port, tag, filter or subset that leaves no healthy endpoint of a snapshot.
+    fn exclusion(&self, snapshot: &Snapshot) -> Option<String>;
 }
 
 impl BalancerExt for Balancer {
@@ -39,6 +42,22 @@ impl BalancerExt for Balancer {
 
     fn hidden(&self) -> Option<Error> {
         self.hidden()
+    }
+
+    fn exclusion(&self, snapshot: &Snapshot) -> Option<String> {
+        self.exclusion(snapshot)
+    }
+}
+
+/// What diagnoses ask of an [`Endpoint`].
+pub trait EndpointExt {
+    /// Returns the same instance at a named port, if it has one.
+    fn at_port(&self, name: &str) -> Option<Endpoint>;
+}
+
+impl EndpointExt for Endpoint {
+    fn at_port(&self, name: &str) -> Option<Endpoint> {
+        self.at_port(name)
     }
 }
 

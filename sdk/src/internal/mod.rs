@@ -9,7 +9,7 @@ mod call_methods;
 mod client_methods;
 mod server_methods;
 
-pub use balance_methods::{BalancerExt, PickGuardExt, SnapshotExt};
+pub use balance_methods::{BalancerExt, EndpointExt, PickGuardExt, SnapshotExt};
 pub use call_methods::{ConnectorExt, HttpServiceExt, ResponseBodyExt};
 pub use client_methods::ClientExt;
 #[cfg(feature = "tls")]

@@ -21,6 +21,7 @@ struct Inner {
     name: String,
     // Distinguishes this definition from earlier ones of the same name.
     definition: String,
+    description: String,
     service: String,
     only_passing: bool,
     filter: Filter<Row<'static>>,
@@ -39,9 +40,15 @@ impl Subset {
             reason: error.to_string(),
         })?;
         let definition = format!("{name}: {} ({})", entry.filter, entry.only_passing);
+        let health = if entry.only_passing { "passing " } else { "" };
+        let description = match entry.filter.as_str() {
+            "" => format!("{health}subset {name}"),
+            filter => format!("{health}subset {name}: {filter}"),
+        };
         Ok(Self(Arc::new(Inner {
             name: name.to_owned(),
             definition,
+            description,
             service: service.to_owned(),
             only_passing: entry.only_passing,
             filter,
@@ -58,6 +65,12 @@ impl Subset {
     #[must_use]
     pub fn definition(&self) -> &str {
         &self.0.definition
+    }
+
+    /// Returns the whole definition in words, for errors. Unlike [`Self::definition`], which
+    /// visitors' cookies depend on, its form may change.
+    pub(crate) fn description(&self) -> &str {
+        &self.0.description
     }
 
     /// Returns whether an endpoint is in the subset.

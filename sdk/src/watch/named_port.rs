@@ -4,6 +4,7 @@
 //! ejects no other.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::handle::WatchHandle;
 use super::mesh_endpoints::FRESHNESS_EVERY;
@@ -31,6 +32,9 @@ pub(crate) async fn follow(
                 .iter()
                 .filter_map(|member| member.endpoint().at_port(&port))
                 .collect();
+            let without_port = instances.members().len() - endpoints.len();
+            derived.without_port.store(without_port, Relaxed);
+
             let old = derived.newest();
             let new = old.next(endpoints, instances.index());
             publish(&derived, &tasks, &old, new, service.origin()).await;

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
@@ -44,6 +44,8 @@ pub(crate) struct ServiceState {
     freshness: Mutex<Freshness>,
     // The permission for lack of which the last response left instances out.
     hidden_by: Mutex<Option<HiddenBy>>,
+    /// In the watch of a named port: how many instances of the service lack that port.
+    pub(super) without_port: AtomicUsize,
     balancers: Mutex<Balancers>,
     // The zone of balancers whose settings name none.
     zone: Option<String>,
@@ -147,6 +149,7 @@ impl ServiceState {
             snapshot: watch::Sender::new(snapshot),
             freshness: Mutex::default(),
             hidden_by: Mutex::default(),
+            without_port: AtomicUsize::new(0),
         }
     }
 
@@ -396,6 +399,10 @@ impl SnapshotSource for ServiceState {
 
     fn hidden_by(&self) -> Option<HiddenBy> {
         *self.hidden_by.lock()
+    }
+
+    fn without_port(&self) -> usize {
+        self.without_port.load(Ordering::Relaxed)
     }
 }
 

@@ -42,22 +42,13 @@ impl Selection {
 
     /// Compiles the tag and the filter; none if neither is set.
     pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, InvalidFilter> {
-        let name = match (&self.tag, &self.filter) {
-            (None, None) => return Ok(None),
-            (Some(tag), None) => format!("tag {tag}"),
-            (None, Some(filter)) => format!("filter {filter}"),
-            (Some(tag), Some(filter)) => format!("tag {tag}, filter {filter}"),
-        };
-
-        let subset = match &self.filter {
-            Some(filter) => Some(compile_filter(service, filter)?),
-            None => None,
-        };
-        let tag = self.tag.as_deref().map(EndpointFilter::tag);
-        Ok(Some(EndpointFilter::new(&name, move |endpoint| {
-            tag.as_ref().is_none_or(|tag| tag.meets(endpoint))
-                && subset.as_ref().is_none_or(|subset| subset.holds(endpoint))
-        })))
+        let mut conditions = Vec::from_iter(self.tag.as_deref().map(EndpointFilter::tag));
+        if let Some(filter) = &self.filter {
+            let subset = compile_filter(service, filter)?;
+            let name = format!("filter {filter}");
+            conditions.push(EndpointFilter::new(&name, move |it| subset.holds(it)));
+        }
+        Ok(conditions.into_iter().reduce(EndpointFilter::and))
     }
 }
 

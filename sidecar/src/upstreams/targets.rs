@@ -85,6 +85,13 @@ impl Targets {
         hidden.map(|error| error.to_string())
     }
 
+    /// Names the port, tag, filter or subset that leaves a target that gets calls without a healthy
+    /// instance.
+    pub(super) fn exclusion(&self) -> Option<String> {
+        let mut active = self.all.iter().filter(|(view, _)| view.is_active);
+        active.find_map(|(view, snapshot)| view.balancer.exclusion(snapshot))
+    }
+
     /// Returns the registry's index of the latest change.
     pub(crate) fn index(&self) -> u64 {
         self.snapshots()

@@ -287,11 +287,9 @@ impl Upstream {
 
         let known = targets.members().count();
         let index = targets.index();
-        let cause = self
-            .watch
-            .error()
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default();
+        let error = self.watch.error().map(|error| error.to_string());
+        let cause = error.or_else(|| targets.exclusion());
+        let cause = cause.map(|it| format!(": {it}")).unwrap_or_default();
         Some(format!(
             "upstream {label}: no healthy instance ({known} known, index {index}){cause}"
         ))

@@ -119,6 +119,34 @@ fn readiness_names_a_selection_without_instances() {
 }
 
 #[test]
+fn an_error_and_readiness_name_the_condition_that_removed_the_last_instance() {
+    let node = Node::dev();
+    instance(&node, "pg", "one", &["replica"]);
+    instance(&node, "pg", "two", &[]);
+    let settings = r#"upstreams = [
+        "pg,name=tag,tag=primary",
+        "pg,name=port,port=admin",
+        "pg,name=filter,tag=replica,filter=v2 in Service.Tags",
+    ]"#;
+    let sidecar = Sidecar::start(&node, settings);
+
+    for (upstream, cause) in [
+        ("tag", "none of its 2 instances matches `tag primary`"),
+        ("port", "none of its 2 instances matches `port admin`"),
+        (
+            "filter",
+            "none of its 1 instances with `tag replica` matches `filter v2 in Service.Tags`",
+        ),
+    ] {
+        wait::until_true(cause, LIMIT, || {
+            sidecar.admin().get("/ready").text().contains(cause)
+        });
+        let error = by_http(sidecar.port(upstream), "/");
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn the_variable_of_a_kubernetes_service_is_not_a_port() {
     let node = Node::dev();
     let settings = r#"service = { name = "web", port = 8080 }"#;

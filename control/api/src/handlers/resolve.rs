@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard::call::route::CallView;
 use callboard::internal::route::{Rules, compile};
 use callboard_cluster::acl::Access;
+use callboard_diagnosis::called::Called;
 use callboard_diagnosis::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
 use callboard_node::catalog::{service_entry, watched_entry};
 use callboard_proto::acl::{Level, Resource};
@@ -59,7 +60,16 @@ pub(crate) const ROUTES: &[Route] = &[get(
 /// Explains where a call to a service would go: by which rules, and to which instances.
 async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    let service = service_name(call.argument("Missing service name")?)?;
+    let name = call.argument("Missing service name")?;
+    let called = Called::parse(name, call.api.datacenter())
+        .map_err(|error| Failure::BadRequest(error.to_string()))?;
+    if called.query().is_some() {
+        return Err(Failure::BadRequest(format!(
+            "{:?} is a prepared query; /v1/query/NAME/execute has its instances",
+            clip(name)
+        )));
+    }
+    let service = service_name(&called.service)?;
 
     // The parameters describe the call whose route is explained.
     let text = |name: &str| call.params.filled(name);
@@ -76,10 +86,13 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
 
     let view = call.view(&options).await?;
     let access = call.access_in(&view.registry)?;
-    access.permit(Resource::Service, service.as_str(), Level::Read)?;
+    let (without_datacenter, _) = spill::split(service.as_str());
+    access.permit(Resource::Service, without_datacenter, Level::Read)?;
     let facts = gather(call, &view.registry, &access, &service).await?;
     // A service that permissions hide is not reported as missing.
-    let is_unknown = facts.rules.is_none() && facts.instances.values().all(Vec::is_empty);
+    let is_unknown = facts.rules.is_none()
+        && facts.cut_off.is_empty()
+        && facts.instances.values().all(Vec::is_empty);
     if is_unknown && !access.left_out() && view.registry.service(&service).next().is_none() {
         return Err(Failure::NotFound(format!(
             "there is no service {:?}",
@@ -98,8 +111,8 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
         zone: text("zone"),
         key: text("key"),
     };
-    let explanation = explain(facts, service.as_str(), &caller)
-        .map_err(|error| Failure::Refused(error.to_string()))?;
+    let explanation =
+        explain(facts, &called, &caller).map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(call.filtered(&explanation, &access))
 }
 

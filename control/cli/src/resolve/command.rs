@@ -7,7 +7,7 @@ use callboard_proto::api::discovery_chain::ChainAnswer;
 use clap::Args;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
-use super::facts;
+use super::facts::{self, Gathered};
 use super::screen::screen;
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
@@ -31,6 +31,7 @@ Exit codes:
 Examples:
   callboard resolve web
   callboard resolve web -explain
+  callboard resolve primary.db.service.consul
   callboard resolve web -explain -client grpc
   callboard resolve web -explain -path /api/users -header 'x-canary: 1'
   callboard resolve web -zone eu-1a -o json | jq -r '.Instances[] | select(.Share > 0) | .Address'")]
@@ -60,7 +61,7 @@ pub(crate) struct Resolve {
     shape: ShapeFlag,
     #[command(flatten)]
     client: ClientFlags,
-    /// Name of the service
+    /// Name that the client calls: a service, or a name of the DNS
     service: String,
 }
 
@@ -97,7 +98,11 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         source: None,
     };
 
-    let (facts, hidden) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
+    let Gathered {
+        called,
+        facts,
+        hidden,
+    } = facts::gather(&resolve.client.api()?, &resolve.service).await?;
 
     // If the token sees no instance, "none can be called" would be a false diagnosis.
     let hidden_instances = hidden.instances.map(|(service, permission)| {
@@ -115,9 +120,9 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
         zone: resolve.zone.as_deref(),
         key: resolve.key.as_deref(),
     };
-    let mut explanation = explain(facts, &resolve.service, &caller)?;
-    if resolve.kind == ClientKind::Grpc {
-        let ignored = ignored(&resolve.client.api()?, &resolve.service).await?;
+    let mut explanation = explain(facts, &called, &caller)?;
+    if resolve.kind == ClientKind::Grpc && called.query().is_none() {
+        let ignored = ignored(&resolve.client.api()?, &called.service).await?;
         explanation.steps.extend(
             ignored
                 .into_iter()
@@ -128,7 +133,8 @@ pub(crate) async fn run(resolve: Resolve) -> CommandResult {
     if resolve.shape.is_data() {
         resolve.shape.print(&explanation)?;
     } else {
-        write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?;
+        let terminal = resolve.shape.terminal();
+        write(screen(&resolve.service, &explanation, resolve.explain, &terminal).as_bytes())?;
     }
     if let Some(text) = hidden_instances {
         print_note(format!("The result is incomplete, because {text}"));

@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use callboard::internal::name::parse_host;
 use callboard::internal::route::{Rules, compile};
+use callboard_diagnosis::called::{Called, Query};
 use callboard_diagnosis::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::{
     FILTERED_BY_ACLS, KNOWN_LEADER, MISSING_PERMISSION, READ_INSTANCES,
 };
 use callboard_proto::api::query::SLOTS_PARAM;
+use callboard_proto::api::query::escape;
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::spelling;
@@ -19,6 +22,7 @@ use serde_json::Value;
 use crate::check_output::fill_outputs;
 use crate::client::{Api, Target, decode};
 use crate::error::{Failure, Kind};
+use crate::output::print_note;
 use crate::report_source::{ReadResult, Source as _};
 
 /// Reads the config entries that clients follow. Also returns whether some may be missing.
@@ -72,12 +76,91 @@ pub(crate) async fn missing_permission(api: &Api, service: &str) -> Result<Strin
     Ok(named.unwrap_or(READ_INSTANCES).to_owned())
 }
 
+/// What a name selects, and the facts about it.
+pub(super) struct Gathered {
+    pub(super) called: Called,
+    pub(super) facts: Facts,
+    pub(super) hidden: Hidden,
+}
+
+/// Reads what is needed to explain a call to a name.
+///
+/// # Errors
+/// If the name selects nothing that is known, or its rules cannot be followed.
+pub(super) async fn gather(api: &Api, name: &str) -> Result<Gathered, Failure> {
+    let datacenter = api.asked_datacenter().await?;
+    let unknown = match gather_name(api, name, &datacenter).await {
+        Err(failure) if failure.kind == Kind::NotFound => failure,
+        found => return found,
+    };
+
+    // The shared port of a sidecar also takes `TAG.SERVICE`.
+    if name.contains('.') && parse_host(name, "consul").is_err() {
+        let full = format!("{name}.service.consul");
+        if let Ok(found) = gather_name(api, &full, &datacenter).await {
+            print_note(format!(
+                "Only the shared port of a sidecar takes {name}. Other callers need {full}"
+            ));
+            return Ok(found);
+        }
+    }
+    Err(unknown)
+}
+
+async fn gather_name(api: &Api, name: &str, datacenter: &str) -> Result<Gathered, Failure> {
+    let called = Called::parse(name, datacenter)?;
+    let (facts, hidden) = match called.query() {
+        Some(query) => gather_query(api, &called.service, &query).await?,
+        None => gather_service(api, &called.service, datacenter).await?,
+    };
+    Ok(Gathered {
+        called,
+        facts,
+        hidden,
+    })
+}
+
+/// Executes the prepared query that `name` stands for. No rules apply to its result.
+async fn gather_query(api: &Api, name: &str, query: &Query) -> Result<(Facts, Hidden), Failure> {
+    #[derive(Deserialize)]
+    struct Executed {
+        #[serde(rename = "Nodes")]
+        nodes: Option<Vec<WatchedEntry>>,
+    }
+
+    let api = match &query.datacenter {
+        Some(datacenter) => api.for_datacenter(datacenter),
+        None => api.clone(),
+    };
+    let doing = format!("executing the query {:?}", query.name);
+    let target = Target::new(format!("/v1/query/{}/execute", escape(&query.name)));
+    let response = api.get(&doing, target).await?;
+    let executed: Executed = decode(&doing, &response)?;
+
+    let is_filtered = response.header(FILTERED_BY_ACLS) == Some("true");
+    let hidden = Hidden {
+        rules: false,
+        instances: is_filtered.then(|| (name.to_owned(), READ_INSTANCES.to_owned())),
+    };
+    let facts = Facts {
+        rules: None,
+        routes: Vec::new(),
+        instances: BTreeMap::from([(name.to_owned(), executed.nodes.unwrap_or_default())]),
+        cut_off: Vec::new(),
+    };
+    Ok((facts, hidden))
+}
+
 /// Reads what is needed to explain a call to `service`: its routing rules, and the instances of
 /// every service that they lead to. Also returns what is missing because the token may not read it.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.
-pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), Failure> {
+async fn gather_service(
+    api: &Api,
+    service: &str,
+    datacenter: &str,
+) -> Result<(Facts, Hidden), Failure> {
     let (entries, lacks_rules) = rule_entries(api).await?;
     let mut hidden = Hidden {
         rules: lacks_rules,
@@ -88,8 +171,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), 
         .iter()
         .flat_map(|entry| routes(entry, service))
         .collect();
-    let datacenter = api.asked_datacenter().await?;
-    let rules = compile(&entries.into_iter().collect(), service, &datacenter).map_err(|error| {
+    let rules = compile(&entries.into_iter().collect(), service, datacenter).map_err(|error| {
         let text = format!("the rules of {service:?} cannot be followed");
         Failure::caused_by(Kind::Failed, text, &error)
             .hint("clients keep the last valid rules; correct the config entry")
@@ -116,8 +198,8 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, Hidden), 
         }
     }
 
-    // A service that permissions may hide is not reported as missing.
-    let is_complete = !hidden.rules && hidden.instances.is_none();
+    // A service that permissions or a broken link may hide is not reported as missing.
+    let is_complete = !hidden.rules && hidden.instances.is_none() && facts.cut_off.is_empty();
     if facts.rules.is_none() && is_complete && facts.instances.values().all(Vec::is_empty) {
         if let Some(last) = last_stopped(api, service).await? {
             let text = format!("the last instance of {service:?} has stopped");

@@ -6,7 +6,12 @@ use crate::terminal::{Cell, Terminal, Tone};
 
 /// Formats the instances that a call can go to as a table. With `explains`, also shows the rules
 /// that were applied, and the other instances with the reason why they are not called.
-pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Terminal) -> String {
+pub(super) fn screen(
+    called_name: &str,
+    explanation: &Explanation,
+    explains: bool,
+    terminal: &Terminal,
+) -> String {
     let mut out = String::new();
     if explains {
         for step in &explanation.steps {
@@ -24,7 +29,7 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
         .iter()
         .partition(|instance| instance.share > 0.0);
     if called.is_empty() {
-        let text = format!("no instance of {} can be called", explanation.service);
+        let text = format!("no instance of {called_name} can be called");
         out.push_str(&format!("{}\n", terminal.paint(Tone::Bad, &text)));
     } else {
         let rows = called_rows(explanation, &called, explains);

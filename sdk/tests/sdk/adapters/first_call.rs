@@ -250,3 +250,57 @@ async fn what_a_watch_learnt_stays_for_a_while() {
     assert!(client.stats().watches().is_empty(), "an unused watch ends");
     client.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_error_names_the_condition_that_removed_the_last_endpoint() {
+    let registry = Registry::start();
+    let subsets = serde_json::json!({"v2": {"Filter": "v2 in Service.Tags"}});
+    let resolver = serde_json::json!({
+        "Kind": "service-resolver", "Name": "db", "Subsets": subsets
+    });
+    let redirect = serde_json::json!({
+        "Kind": "service-resolver", "Name": "new", "Redirect": {"Service": "db", "ServiceSubset": "v2"}
+    });
+    assert!(registry.change(|it| it.put_config(resolver)));
+    assert!(registry.change(|it| it.put_config(redirect)));
+
+    let client = registry.client().unwrap();
+    let instance = |id: &str| callboard::Service::new("db").id(id).port(1);
+    let replica = instance("db-1").tags(["replica"]);
+    let failed = instance("db-2").tags(["backup"]);
+    let failed = failed.initial_status(callboard::CheckStatus::Critical, "broken");
+    let _replica = client.register(replica).await.unwrap();
+    let _failed = client.register(failed).await.unwrap();
+
+    for (name, expected) in [
+        (
+            "primary.db.service.consul",
+            "2 instances matches `tag primary`",
+        ),
+        (
+            "backup.db.service.consul",
+            "1 instances with `tag backup` is passing",
+        ),
+        (
+            "db.service.admin.port.consul",
+            "2 instances matches `port admin`",
+        ),
+        ("new", "2 instances matches `subset v2: v2 in Service.Tags`"),
+        (
+            "replica.new.service.consul",
+            "1 instances with `tag replica` matches `subset v2: v2 in Service.Tags`",
+        ),
+    ] {
+        let error = client.connect(name).await.unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("; none of its {expected}")),
+            "{error}"
+        );
+    }
+
+    let settings = BalancerSettings::default().only("large", |_| false);
+    let balancer = client.balancer("db", settings).unwrap();
+    let error = balancer.pick_ready(&PickRequest::any()).await.unwrap_err();
+    let expected = "; none of its 2 instances matches `large`";
+    assert!(error.to_string().ends_with(expected), "{error}");
+}
