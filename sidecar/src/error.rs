@@ -4,6 +4,7 @@
 //! (`forward::local_reply`).
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// Why the sidecar did not start, or stopped early.
@@ -36,6 +37,15 @@ pub enum Error {
         /// The I/O error.
         #[source]
         source: io::Error,
+    },
+    /// The application cannot find its upstreams by their fixed names; the hosts file is unchanged.
+    #[error("providing fixed names in {path}")]
+    HostsFile {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: HostsFileError,
     },
     /// The sockets of the process that this one replaces could not be taken, or the instances of an
     /// upstream are not known. That process continues.
@@ -92,6 +102,33 @@ pub enum Error {
     },
 }
 
+/// Why a hosts file does not lead the application to its sidecar.
+#[derive(Debug, thiserror::Error)]
+pub enum HostsFileError {
+    /// The file could not be read or written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// Another file is at `/etc/hosts`.
+    #[error("the file is not mounted at /etc/hosts")]
+    NotMounted,
+    /// A line that is not this sidecar's has one of the names.
+    #[error("{name} has another address already, in the line {line:?}")]
+    Taken {
+        /// The name.
+        name: String,
+        /// The line.
+        line: String,
+    },
+    /// The system's resolver does not return the address in the file.
+    #[error("the system's resolver ignores the file, and returns {found:?} for {name}")]
+    Bypassed {
+        /// The name.
+        name: String,
+        /// The addresses that it returns.
+        found: Vec<IpAddr>,
+    },
+}
+
 impl Error {
     /// Creates a usage error without a hint.
     pub(crate) fn usage(message: impl Into<String>) -> Error {
@@ -119,6 +156,18 @@ impl Error {
                 "this needs a running engine, and root or the group of its socket; in a container, \
                  mount /var/run/docker.sock and set `user: root` and a restart policy",
             ),
+            Error::HostsFile { source, .. } => match source {
+                HostsFileError::Io(_) => None,
+                HostsFileError::NotMounted => Some(
+                    "give the unit BindReadOnlyPaths=FILE:/etc/hosts; after the host's /etc/hosts \
+                     was replaced, a restart of the unit mounts it again",
+                ),
+                HostsFileError::Taken { .. } => Some("remove the name from the host's /etc/hosts"),
+                HostsFileError::Bypassed { .. } => Some(
+                    "put `files` first in the line `hosts` of /etc/nsswitch.conf, and turn off \
+                     nscd's cache of hosts",
+                ),
+            },
             _ => None,
         }
     }

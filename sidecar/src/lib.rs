@@ -69,7 +69,7 @@ pub use config::{
     ProxyProtocol, ServiceConfig, Timeouts, UpstreamConfig,
 };
 pub use docker::{DockerFlags, register_containers};
-pub use error::Error;
+pub use error::{Error, HostsFileError};
 pub use ports::inherited::Inherited;
 pub use server::addresses::Addresses;
 pub use server::lifecycle::Lifecycle;

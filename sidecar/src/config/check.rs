@@ -7,6 +7,7 @@ use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
 use super::edge::EdgeConfig;
+use super::fixed_name::check_fixed_names;
 use super::route::{RouteConfig, RouteMatch};
 use super::selection::InvalidFilter;
 use super::service::missing_port;
@@ -50,6 +51,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
             .map_err(|error| Error::usage(format!("calls.{error}")))?;
     }
     check_upstreams(&config.upstreams)?;
+    check_fixed_names(config)?;
     if let Some(edge) = &config.edge {
         check_routes(&edge.routes)?;
         check_redirects(edge)?;

@@ -128,7 +128,8 @@ table! {
             long_help = "Local port for a service, repeatable: \
                 NAME[=ADDRESS:PORT][,SETTING]...\n\n\
                 Without an address the port is a free one, which `run` passes to the \
-                application in NAME_URL, NAME_ADDR, NAME_HOST and NAME_PORT.\n\n\
+                application in NAME_URL, NAME_ADDR, NAME_HOST and NAME_PORT. With --hosts-file, the \
+                address can be a name that the application has in its code: db=db:5432\n\n\
                 Settings: protocol=http|http1|http2|grpc|tcp, policy=POLICY, tag=TAG, \
                 filter=EXPRESSION, query=PREPARED_QUERY, port=NAMED_PORT, name=NAME, tls, \
                 tls-ca=FILE, tls-name=HOST, idle-timeout=TIME, keepalive=TIME, \
@@ -137,6 +138,14 @@ table! {
                 or hash, ring-hash or maglev with :header=NAME, :path or :source"
         )]
         pub(crate) upstreams: Vec<UpstreamLayer>,
+
+        /// File that is mounted at `/etc/hosts` for the sidecar and its application. The sidecar
+        /// adds the fixed names of its upstreams to it. Default: none.
+        #[arg(
+            long, value_name = "FILE", env = "CALLBOARD_SIDECAR_HOSTS_FILE", help_heading = "Calls",
+            help = "File that is mounted at /etc/hosts, for upstreams with a fixed name"
+        )]
+        pub(crate) hosts_file: Option<PathBuf>,
 
         /// How calls are balanced, repeated and limited, for all services that do not say
         /// otherwise.
@@ -353,7 +362,7 @@ impl Layer {
             Role::Instance(service) => (Some(*service), None),
         };
 
-        let config = Config {
+        let mut config = Config {
             control,
             service,
             caller,
@@ -364,6 +373,7 @@ impl Layer {
                 .into_iter()
                 .map(|upstream| upstream.finish(&self.calls, &calls))
                 .collect::<Result<_, Error>>()?,
+            hosts_file: self.hosts_file,
             ejection: self.ejection.finish()?,
             access_log: self.access_log.finish()?,
             trace_sample: self.trace_sample,
@@ -385,6 +395,7 @@ impl Layer {
             timeouts: self.timeouts.finish(),
             connections_max,
         };
+        config.place_fixed_names();
         check(&config)?;
         Ok(config)
     }

@@ -13,6 +13,7 @@ mod check;
 mod edge;
 mod edge_flags;
 mod file;
+mod fixed_name;
 mod flags;
 mod inbound;
 mod layer;

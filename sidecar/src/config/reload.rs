@@ -52,6 +52,7 @@ impl Config {
             ("edge (with or without routes)", !self.can_reload_edge(new)),
             ("edge.acme", self.acme() != new.acme()),
             ("edge.compress", self.compresses() != new.compresses()),
+            ("hosts_file", self.hosts_file != new.hosts_file),
             ("outbound", self.outbound != new.outbound),
             ("ejection", self.ejection != new.ejection),
             ("access_log", self.access_log != new.access_log),

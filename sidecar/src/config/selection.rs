@@ -18,6 +18,10 @@ pub(crate) struct Selection {
     pub(crate) query: Option<String>,
     /// The name of the port to call instead of the default one.
     pub(crate) port: Option<String>,
+    /// The host name by which the application calls the upstream. An instance with this address is
+    /// left out, because a call to it would return to the sidecar.
+    #[serde(skip)]
+    pub(crate) fixed_name: Option<String>,
 }
 
 /// What is wrong with a filter expression.
@@ -40,13 +44,19 @@ impl Selection {
         }
     }
 
-    /// Compiles the tag and the filter; none if neither is set.
+    /// Compiles the conditions on a single instance; none if there is none.
     pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, InvalidFilter> {
         let mut conditions = Vec::from_iter(self.tag.as_deref().map(EndpointFilter::tag));
         if let Some(filter) = &self.filter {
             let subset = compile_filter(service, filter)?;
             let name = format!("filter {filter}");
             conditions.push(EndpointFilter::new(&name, move |it| subset.holds(it)));
+        }
+        if let Some(own) = self.fixed_name.clone() {
+            let name = format!("an address other than {own}");
+            conditions.push(EndpointFilter::new(&name, move |it| {
+                !it.host().eq_ignore_ascii_case(&own)
+            }));
         }
         Ok(conditions.into_iter().reduce(EndpointFilter::and))
     }

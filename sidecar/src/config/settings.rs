@@ -41,6 +41,9 @@ pub struct Config {
     /// Services with a local port of their own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub upstreams: Vec<UpstreamConfig>,
+    /// The file at `/etc/hosts` that gets the fixed names of upstreams.
+    #[serde(serialize_with = "shown::optional_path")]
+    pub(crate) hosts_file: Option<PathBuf>,
     /// The shared outbound port.
     #[serde(flatten)]
     pub outbound: Option<OutboundConfig>,
@@ -82,6 +85,7 @@ impl Default for Config {
             inbound: None,
             edge: None,
             upstreams: Vec::new(),
+            hosts_file: None,
             outbound: None,
             ejection: EjectionConfig::default(),
             access_log: LogConfig::default(),

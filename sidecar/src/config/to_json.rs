@@ -19,6 +19,15 @@ impl Config {
             }
         }
 
+        for (index, upstream) in self.upstreams.iter().enumerate() {
+            if let Some(name) = &upstream.selection.fixed_name
+                && let Some(address) = upstream.listen.tcp()
+            {
+                settings["upstreams"][index]["listen"] =
+                    json!(format!("{name}:{}", address.port()));
+            }
+        }
+
         remove_unset(&mut settings);
         settings
     }
@@ -100,6 +109,7 @@ mod tests {
             auto,
             caller,
             "outbound = 9100",
+            "hosts_file = '/run/hosts'\nupstreams = ['a=1', 'b=db:5432']",
             "upstreams = [\"a=1\"]",
         ] {
             let config = Config::from_toml(text).unwrap();

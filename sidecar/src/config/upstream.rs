@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer};
 
 use super::address::ListenAddress;
 use super::calls::CallConfig;
+use super::fixed_name::UpstreamListen;
 use super::policy::Policy;
 use super::selection::Selection;
 use super::shown;
@@ -183,12 +184,13 @@ impl FromStr for UpstreamConfig {
             Some((service, address)) => (service, address.parse()?),
             // An address or a URL would pass for the name of a service that never has an instance.
             None if first.contains([':', '/']) => return Err(malformed()),
-            None => (first, ListenAddress::AUTO),
+            None => (first, UpstreamListen::AUTO),
         };
         if service.is_empty() {
             return Err(malformed());
         }
-        let mut upstream = UpstreamConfig::new(service, listen);
+        let mut upstream = UpstreamConfig::new(service, listen.address);
+        upstream.selection.fixed_name = listen.fixed_name;
 
         // Only the first `=` of a part ends its key: a policy or a filter may contain more.
         for part in parts {

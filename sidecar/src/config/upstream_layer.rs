@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer};
+use super::fixed_name::UpstreamListen;
 use super::policy::Policy;
 use super::selection::Selection;
 use super::table::Setting as _;
 use super::upstream::{Protocol, UpstreamConfig, UpstreamTls};
-use super::value::{Listen, Parsed, TextOrTable};
+use super::value::{Parsed, TextOrTable};
 use crate::error::Error;
 
 /// A service with a local port: the text `NAME[=ADDRESS:PORT][,protocol=…][,policy=…][,tls]`, or a
@@ -37,9 +37,10 @@ pub(crate) struct UpstreamLong {
     query: Option<String>,
     /// Named port of the instances to call. Default: their default port.
     port: Option<String>,
-    /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
-    /// Default: a free port on loopback, which `run` passes to the application.
-    listen: Option<Listen>,
+    /// Local address for the application: `ADDRESS:PORT`, a port alone, `unix:/PATH`, or with
+    /// `hosts_file` a fixed name such as `db:5432`. Default: a free port on loopback, which `run`
+    /// passes to the application.
+    listen: Option<UpstreamListen>,
     /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
     /// the service declares.
     protocol: Option<Parsed<Protocol>>,
@@ -94,7 +95,10 @@ impl UpstreamLong {
     /// the top-level `calls` table, which supplies what the upstream's own `calls` table leaves
     /// unset.
     fn finish(self, general: &CallsLayer) -> Result<UpstreamConfig, Error> {
-        let listen = self.listen.map_or(ListenAddress::AUTO, |listen| listen.0);
+        let UpstreamListen {
+            address: listen,
+            fixed_name,
+        } = self.listen.unwrap_or(UpstreamListen::AUTO);
         // An upstream with only a prepared query is named after that query.
         let Some(service) = self.service.clone().or_else(|| self.query.clone()) else {
             return Err(Error::usage(format!(
@@ -137,6 +141,7 @@ impl UpstreamLong {
                 filter: self.filter,
                 query: self.query,
                 port: self.port,
+                fixed_name,
             },
             listen,
             protocol: self

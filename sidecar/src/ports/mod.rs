@@ -3,5 +3,6 @@
 pub(crate) mod application_port;
 pub(crate) mod bind;
 pub(crate) mod handover;
+pub(crate) mod hosts_file;
 pub(crate) mod inherited;
 pub(crate) mod socket;

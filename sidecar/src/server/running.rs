@@ -29,6 +29,7 @@ use crate::error::Error;
 use crate::listeners::auto_port::AutoPort;
 use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
+use crate::ports::hosts_file;
 use crate::ports::socket::BoundSocket;
 use crate::registration::Registration;
 use crate::telemetry::access_log::AccessLog;
@@ -67,7 +68,8 @@ impl Running {
     /// process of a hot restart) is ready to take over.
     ///
     /// # Errors
-    /// When it has to stop because a worker is lost or the registration is refused.
+    /// When it has to stop because a worker or the hosts file is lost, or the registration is
+    /// refused.
     pub(super) async fn supervise(&mut self, lifecycle: &mut Lifecycle) -> Result<(), Error> {
         loop {
             tokio::select! {
@@ -85,6 +87,7 @@ impl Running {
                 error = self.registration.monitor_until_refused(&lifecycle.in_service) => {
                     return Err(error);
                 }
+                error = hosts_file::lost(&self.config) => return Err(error),
 
                 never = Edge::follow(&mut self.edge, &self.config) => match never {},
 
@@ -187,6 +190,15 @@ impl Running {
         // The new settings were valid by themselves, but these mix them with old ones.
         check(merged)?;
 
+        hosts_file::publish(merged)?;
+        let applied = self.apply_ports(merged);
+        if applied.is_err() {
+            hosts_file::publish(&self.config)?;
+        }
+        applied
+    }
+
+    fn apply_ports(&mut self, merged: &Config) -> Result<(), Error> {
         let (Some(edge), Some(settings)) = (&mut self.edge, &merged.edge) else {
             return self
                 .upstream_ports

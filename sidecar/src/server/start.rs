@@ -33,6 +33,7 @@ use crate::listeners::threads::WorkerPool;
 use crate::ports::application_port::ApplicationPort;
 use crate::ports::bind::{bind, bind_for_any_address};
 use crate::ports::handover::Predecessor;
+use crate::ports::hosts_file;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
 use crate::registration::{InheritedRegistration, Liveness, Registration};
@@ -87,7 +88,8 @@ impl Server {
     /// `config`.
     ///
     /// # Errors
-    /// [`Error::Listen`] when an address cannot be bound; no port is held then.
+    /// [`Error::Listen`] when an address cannot be bound, and [`Error::HostsFile`] when a fixed
+    /// name cannot be provided; no port is held then.
     pub async fn bind(
         config: Config,
         source: Option<Source>,
@@ -131,6 +133,9 @@ impl Server {
         let edge = config.edge.as_ref();
         let edge = edge.map(|edge| BoundEdge::bind(edge, config.threads, &mut inherited));
         let edge = edge.transpose()?;
+
+        // After the ports, so that a name never leads to a port of another process.
+        hosts_file::publish(&config)?;
 
         // Keep the link to the old process, and close inherited sockets that no port has taken.
         let predecessor = inherited.predecessor.take();

@@ -2,6 +2,7 @@
 //! they are reloaded.
 
 mod connections;
+mod fixed_names;
 mod named_ports;
 pub(crate) mod redis;
 mod reload;

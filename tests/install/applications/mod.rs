@@ -6,6 +6,7 @@
 mod acme;
 mod as_they_are;
 mod database;
+mod fixed_names;
 
 use callboard_tests::{binaries, needs};
 

@@ -42,6 +42,10 @@ const TUTORIALS: &[(&str, &str)] = &[
         "sidecar/docs/exec.md",
         "tests/install/applications/database.rs",
     ),
+    (
+        "sidecar/docs/fixed-names.md",
+        "tests/install/applications/fixed_names.rs",
+    ),
     ("control/docs/compose.md", "tests/install/docker/compose.rs"),
     ("sidecar/docs/docker.md", "tests/install/docker/labels.rs"),
     ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),

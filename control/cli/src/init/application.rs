@@ -54,8 +54,10 @@ impl UnitService for Application {
             Port::Public(port) => Some(port),
             Port::Mesh | Port::Absent => None,
         };
+        // A fixed name has an address of its own, so several units can use its port.
         self.upstreams
             .iter()
+            .filter(|it| it.fixed_name.is_none())
             .filter_map(|it| it.port)
             .chain(public)
             .chain(self.own_port)
@@ -113,7 +115,20 @@ impl UnitService for Application {
         if let Some(port) = self.own_port {
             settings += &format!(include_str!("templates/own-port.conf"), port = port);
         }
-        if matches!(self.port, Port::Public(..1024)) || matches!(self.own_port, Some(..1024)) {
+        if let Some(file) = self.hosts_file() {
+            settings += &format!(
+                include_str!("templates/fixed-names.conf"),
+                unit = unit,
+                file = file
+            );
+        }
+        let upstream_ports = self.upstreams.iter().filter_map(|it| it.port);
+        if self
+            .ports()
+            .into_iter()
+            .chain(upstream_ports)
+            .any(|port| port < 1024)
+        {
             settings += "AmbientCapabilities=CAP_NET_BIND_SERVICE\n";
         }
 
@@ -175,6 +190,12 @@ impl Application {
             && !settings.any(|it| VARIABLES.contains(&it))
     }
 
+    /// The unit's own hosts file, if an upstream has a fixed name.
+    fn hosts_file(&self) -> Option<String> {
+        let is_needed = self.upstreams.iter().any(|it| it.fixed_name.is_some());
+        is_needed.then(|| format!("/run/{}/hosts", unit_name(&self.name)))
+    }
+
     /// The sidecar's flags that depend on the user's.
     fn flags(&self, host: &Node) -> Vec<String> {
         let address = host.address;
@@ -206,6 +227,7 @@ impl Application {
                 .map(|it| format!("--check-http={it}")),
         );
         flags.extend(self.upstreams.iter().map(|it| format!("--upstream={it}")));
+        flags.extend(self.hosts_file().map(|it| format!("--hosts-file={it}")));
         flags.extend(self.version.iter().map(|it| format!("--meta=version={it}")));
 
         // The sidecar refuses a flag that is given twice.

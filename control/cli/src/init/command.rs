@@ -82,8 +82,8 @@ pub(crate) struct Init {
     /// both, for an application that you start yourself
     #[arg(long, value_name = "NAME[=PORT]", value_parser = service, requires = "place", help_heading = SERVICES)]
     service: Vec<(String, Option<u16>)>,
-    /// Service that it calls, as for the sidecar's --upstream, such as users or payments,tls; may be
-    /// repeated. With -client, NAME=PORT
+    /// Service that it calls, as for the sidecar's --upstream, such as users, db=db:5432 or
+    /// payments,tls; may be repeated. With -client, NAME=PORT
     #[arg(long, value_name = "NAME", value_parser = upstream, requires = "service", help_heading = SERVICES)]
     upstream: Vec<Upstream>,
     /// Create the intentions that allow the calls of -upstream or -route
@@ -186,9 +186,18 @@ fn service(text: &str) -> Result<(String, Option<u16>), String> {
 
 fn upstream(text: &str) -> Result<Upstream, String> {
     let mut parts = text.split(',');
-    let (name, port) = service(parts.next().unwrap_or_default())?;
+    let first = parts.next().unwrap_or_default();
+
+    let with_host = first.split_once('=').and_then(|(name, address)| {
+        let (host, port) = address.split_once(':')?;
+        is_word(host, ".-_").then(|| (host.to_owned(), format!("{name}={port}")))
+    });
+    let (fixed_name, without_host) = with_host.unzip();
+    let (name, port) = service(without_host.as_deref().unwrap_or(first))?;
+
     Ok(Upstream {
         name,
+        fixed_name,
         port,
         settings: parts.map(str::to_owned).collect(),
     })
@@ -459,7 +468,8 @@ fn host(node: Node, service: Option<(String, Option<u16>)>, init: &Init) -> Resu
 
     let mut upstreams = Vec::new();
     for upstream in &init.upstream {
-        let port = upstream.port.filter(|_| upstream.settings.is_empty());
+        let is_plain = upstream.settings.is_empty() && upstream.fixed_name.is_none();
+        let port = upstream.port.filter(|_| is_plain);
         upstreams.push(Service {
             name: upstream.name.clone(),
             port: port.ok_or_else(|| unfit(&upstream.to_string()))?,

@@ -38,6 +38,8 @@ pub(super) trait UnitService {
 #[derive(Debug, Clone)]
 pub(super) struct Upstream {
     pub(super) name: String,
+    /// The host name that the application has in its code. It comes with a port.
+    pub(super) fixed_name: Option<String>,
     pub(super) port: Option<u16>,
     /// Only the sidecar knows them all, so they are passed on.
     pub(super) settings: Vec<String>,
@@ -60,8 +62,10 @@ impl Upstream {
 impl fmt::Display for Upstream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
-        if let Some(port) = self.port {
-            write!(f, "={port}")?;
+        match (&self.fixed_name, self.port) {
+            (Some(host), Some(port)) => write!(f, "={host}:{port}")?,
+            (None, Some(port)) => write!(f, "={port}")?,
+            (_, None) => {}
         }
         for setting in &self.settings {
             write!(f, ",{setting}")?;
