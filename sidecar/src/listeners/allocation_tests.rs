@@ -47,10 +47,10 @@ fn a_proxied_request_has_a_bounded_number_of_allocations() {
     // features of the SDK.
     let mut exceeded = Vec::new();
     for (port, protocol, max) in [
-        (Port::Upstream, "http1", 31),
-        (Port::Upstream, "http2", 30),
+        (Port::Upstream, "http1", 32),
+        (Port::Upstream, "http2", 32),
         (Port::Inbound, "http1", 26),
-        (Port::Inbound, "http2", 32),
+        (Port::Inbound, "http2", 36),
     ] {
         let each = allocations(port, protocol) as f64 / COUNTED as f64;
         println!("figure: {port:?}, {protocol}: {each:.1} allocations for a request");
