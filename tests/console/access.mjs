@@ -101,6 +101,7 @@ await drive(async (page, { expect, asks }) => {
   await press("Edit");
   await dialog.getByLabel("Description").fill("the team");
   await press("Save");
+  await dialog.waitFor({ state: "hidden" });
   await page.getByRole("cell", { name: "the team" }).waitFor();
   assert.equal((await read("/v1/acl/roles"))[0].Description, "the team");
   await press("Delete");
