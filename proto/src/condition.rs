@@ -57,6 +57,12 @@ impl Condition {
         cause: Cause::Other,
     };
 
+    /// The condition of an instance that drains because its application has crashed.
+    pub const CRASHED: Condition = Condition {
+        phase: Phase::Draining,
+        cause: Cause::ProcessEnded,
+    };
+
     /// The condition of a running instance.
     #[must_use]
     pub const fn caused_by(cause: Cause) -> Condition {

@@ -29,6 +29,8 @@ mod weight;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use callboard_proto::condition::Phase;
+
 pub(crate) use call_log::{CallLog, CallRecord, DeferredCall, EndedCall, PendingCall, Period};
 pub(crate) use clients::ClientId;
 pub use clock::Clock;
@@ -111,6 +113,10 @@ pub struct Endpoint {
     pub(crate) is_busy: bool,
     /// Whether it is critical because the registry gets no sign of life from it or from its node.
     pub(crate) is_unresponsive: bool,
+    /// Whether that means more than being busy: its process or its host is gone.
+    pub(crate) is_lost: bool,
+    /// Whether it is critical because it starts, or stops as planned.
+    pub(crate) phase: Phase,
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -160,6 +166,8 @@ impl Endpoint {
             is_in_maintenance: false,
             is_busy: false,
             is_unresponsive: false,
+            is_lost: false,
+            phase: Phase::Running,
         }
     }
 

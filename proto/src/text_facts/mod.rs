@@ -8,6 +8,6 @@ mod output;
 
 pub use call_status::CallStatus;
 pub use output::{
-    DRAINING_OUTPUT, PROCESS_ENDED, RUNTIME_STUCK, condition_of, condition_of_check,
-    listens_elsewhere, only_timed_out,
+    CRASHED_OUTPUT, DRAINING_OUTPUT, PROCESS_ENDED, RUNTIME_STUCK, condition_of,
+    condition_of_check, listens_elsewhere, only_timed_out,
 };

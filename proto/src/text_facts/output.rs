@@ -6,6 +6,8 @@ use crate::condition::{Cause, Condition, Phase};
 
 /// The SDK's output for an instance that drains.
 pub const DRAINING_OUTPUT: &str = "draining: finishing requests before leaving";
+/// The same when the sidecar drains because its application has crashed.
+pub const CRASHED_OUTPUT: &str = "draining: the application has crashed";
 /// The output of a check whose presence has ended.
 pub const PROCESS_ENDED: &str =
     "Process ended: its connection to the registry closed, and no heartbeat followed";
@@ -49,6 +51,9 @@ pub fn condition_of_check(id: &str, notes: &str, output: &str) -> Condition {
 /// Reads the condition from the output of a probe or a heartbeat.
 #[must_use]
 pub fn condition_of(output: &str) -> Condition {
+    if output == CRASHED_OUTPUT {
+        return Condition::CRASHED;
+    }
     if output.split(':').next().map(str::trim_end) == Some(DRAINING) {
         return Condition::DRAINING;
     }
@@ -133,6 +138,7 @@ mod tests {
 
         for (output, phase, cause) in [
             (DRAINING_OUTPUT, Draining, Other),
+            (CRASHED_OUTPUT, Draining, Cause::ProcessEnded),
             ("draining", Draining, Other),
             ("draining the queue failed: disk full", Running, Other),
             ("starting the worker failed", Running, Other),

@@ -20,6 +20,7 @@ use super::hash;
 use super::localities::{Localities, ShareBasis};
 use super::policy::Policy;
 use super::request::PickRequest;
+use super::restart::Outlook;
 use super::settings::BalancerSettings;
 use super::source::SnapshotSource;
 use super::subset::{Ordinal, Subset};
@@ -68,6 +69,8 @@ pub(super) struct Shared {
     has_bounds: bool,
     /// When the registry last confirmed the snapshot, on the clock of the process.
     confirmed_at_ms: AtomicU64,
+    /// Each call that waits for a restart has a clone.
+    pub(super) waiters: Arc<()>,
     /// The source of snapshots. Weak, because the source owns the balancer.
     pub(super) source: OnceLock<Weak<dyn SnapshotSource>>,
 }
@@ -88,6 +91,8 @@ pub(super) struct Newest {
     pub(super) client: Ordinal,
     /// Whether the current picker was built for these inputs.
     pub(super) is_built: bool,
+    /// As of the current picker.
+    pub(super) outlook: Outlook,
 }
 
 /// One counter, alone on its cache lines: processors fetch them in pairs.
@@ -132,6 +137,7 @@ impl Balancer {
             // Decides which endpoints this client calls, if it calls only a subset of them.
             client: Ordinal::random(seed),
             is_built: false,
+            outlook: Outlook::default(),
         };
         let balancer = Self {
             owner: None,
@@ -145,6 +151,7 @@ impl Balancer {
                 counters_started: AtomicU64::new(0),
                 has_bounds,
                 confirmed_at_ms: AtomicU64::new(Clock::process().exact()),
+                waiters: Arc::default(),
                 source: OnceLock::new(),
             }),
         };

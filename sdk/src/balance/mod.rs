@@ -49,6 +49,7 @@ mod policy;
 pub(crate) mod probe_targets;
 mod ready;
 mod request;
+mod restart;
 mod settings;
 mod slow_start;
 mod source;

@@ -15,6 +15,18 @@ use super::subset::Ordinal;
 use crate::snapshot::Snapshot;
 
 impl Balancer {
+    /// Returns whether its last instance restarts.
+    pub(crate) fn is_restarting(&self) -> bool {
+        let newest = self.shared.newest.lock();
+        let now_ms = newest.snapshot.ejections().clock().exact();
+        newest.outlook.is_restarting(now_ms)
+    }
+
+    /// Counts a call that waits for the restart, until the result is dropped.
+    pub(crate) fn count_waiter(&self) -> Arc<()> {
+        Arc::clone(&self.shared.waiters)
+    }
+
     /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On
     /// return picks use this snapshot or a newer one. An older snapshot is ignored; returns
     /// whether it was taken.
@@ -83,6 +95,11 @@ impl Balancer {
             newest.is_built =
                 Arc::ptr_eq(&newest.snapshot, &inputs.snapshot) && newest.client == inputs.client;
             if newest.is_built {
+                let has_candidates = localities.is_some();
+                newest.outlook =
+                    newest
+                        .outlook
+                        .after(&inputs.snapshot, &shared.settings, has_candidates);
                 shared.current.store(Arc::new(Current {
                     snapshot: inputs.snapshot,
                     localities,

@@ -16,11 +16,11 @@ use tracing::Instrument as _;
 
 use super::attempt_log::OpenAttempt;
 use super::classify::{Awaited, ResponseClassifier, record_failure, refuses_connection};
-use super::dead_server::{LOOK_EVERY, RESPONSE_PATIENCE, SERVER_IS_DEAD, Silence};
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use super::plan::{CallPlan, CallTarget};
 use super::response_end::record_response;
+use super::server_watch::{BUSY_PATIENCE, LOOK_EVERY, Lasting, SERVER_IS_DEAD};
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
 use crate::endpoint::{DeferredCall, EndpointKey, EndpointStats, Outcome};
@@ -378,7 +378,7 @@ impl<T> AttemptSettings<'_, T> {
         upload: Option<&Upload<B>>,
         server: &EndpointStats,
     ) -> Result<F::Output, TimeLimit> {
-        let mut silence = Silence::default();
+        let mut silence = Lasting::default();
         let mut now = waits_since;
         loop {
             let look_at = now + LOOK_EVERY;
@@ -401,7 +401,7 @@ impl<T> AttemptSettings<'_, T> {
             {
                 return Err(due);
             }
-            if silence.has_lasted(server, RESPONSE_PATIENCE) {
+            if silence.has_lasted(server.is_given_up(), BUSY_PATIENCE) {
                 return Err(TimeLimit {
                     at: now,
                     reason: Reason::Broken,

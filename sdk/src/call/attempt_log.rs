@@ -16,6 +16,7 @@ use super::deadline::Deadline;
 use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::reported;
+use super::restart_wait::{WaitError, until_restarted};
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::PickGuard;
@@ -58,6 +59,8 @@ pub(crate) struct AttemptLog<'a> {
     budget_spent: bool,
     /// Whether an attempt went to an instance in the mesh.
     met_mesh: bool,
+    /// The result of its wait for a restart.
+    waited: Option<Result<(), WaitError>>,
 }
 
 /// An attempt that has begun.
@@ -127,6 +130,7 @@ impl<'a> AttemptLog<'a> {
             repeat: None,
             budget_spent: false,
             met_mesh: false,
+            waited: None,
         };
 
         if plan.limits.deadline.is_some_and(Deadline::has_passed) {
@@ -235,6 +239,25 @@ impl<'a> AttemptLog<'a> {
 
 // Choosing the endpoint of the next attempt.
 impl<'a> AttemptLog<'a> {
+    /// Picks the endpoint of the first attempt. If the last one restarts, waits for it.
+    pub(crate) async fn first_pick(&mut self) -> Option<Box<PickGuard>> {
+        let picked = self.pick();
+        if picked.is_some() || !self.failed.is_empty() {
+            return picked;
+        }
+        // Boxed, to keep the future of other calls small.
+        Box::pin(self.pick_after_restart()).await
+    }
+
+    #[cold]
+    async fn pick_after_restart(&mut self) -> Option<Box<PickGuard>> {
+        if self.target.balancer.is_restarting() {
+            self.waited = Some(until_restarted(self.target.balancer, &self.plan.limits).await);
+        }
+        // A restart may also have ended since the first pick.
+        self.pick()
+    }
+
     /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
     pub(crate) fn pick(&mut self) -> Option<Box<PickGuard>> {
         let breaker = self.target.breaker;
@@ -381,7 +404,7 @@ impl<'a> AttemptLog<'a> {
     pub(super) fn begin(&mut self, mut picked: Box<PickGuard>) -> OpenAttempt {
         self.supersede();
         picked.begin_call(self.plan.record);
-        if self.begun > 0 {
+        if self.begun > 0 || self.waited.is_some() {
             let earlier_us = self.plan.begun.elapsed().as_micros();
             picked.label.record.earlier_us = earlier_us.try_into().unwrap_or(u32::MAX);
         }
@@ -579,7 +602,10 @@ impl<'a> AttemptLog<'a> {
         let balancer = self.target.balancer;
         let snapshot = balancer.snapshot();
         let deadline = self.plan.limits.deadline;
-        let cause = self.explain_plaintext().or_else(|| balancer.explain());
+        let cause = match self.waited {
+            Some(Err(error)) if self.failed.is_empty() => Some(error.into()),
+            _ => self.explain_plaintext().or_else(|| balancer.explain()),
+        };
         Box::new(CallError {
             reason: self.reason,
             service: snapshot.service().clone(),

@@ -58,7 +58,10 @@ impl DeclaredProtocol {
             return declared;
         }
 
-        let declared = self.of_targets(&destination.targets());
+        // While the only instance restarts, none is listed, and calls wait for one like it.
+        let declared = self.of_targets(&destination.targets().views());
+        let earlier = last.map(|(_inputs, declared)| declared);
+        let declared = declared.or(earlier).unwrap_or(Declared::Http1);
         *last = Some((inputs, declared));
         declared
     }
@@ -78,7 +81,8 @@ impl DeclaredProtocol {
     }
 
     /// Returns the protocol on which all instances of the active targets agree, or else HTTP/1.1.
-    fn of_targets(&self, targets: &[TargetView]) -> Declared {
+    /// None without an instance.
+    fn of_targets(&self, targets: &[TargetView]) -> Option<Declared> {
         let mut agreed = None;
         for target in targets.iter().filter(|target| target.is_active) {
             let by_service = self.of_service(&target.service);
@@ -89,11 +93,11 @@ impl DeclaredProtocol {
                 let declared = of_instance(endpoint).unwrap_or(by_service);
                 // One instance with HTTP/1.1 decides, which spares most services the whole loop.
                 if declared == Declared::Http1 || *agreed.get_or_insert(declared) != declared {
-                    return Declared::Http1;
+                    return Some(Declared::Http1);
                 }
             }
         }
-        agreed.unwrap_or(Declared::Http1)
+        agreed
     }
 
     fn of_service(&self, service: &str) -> Declared {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::mesh_access::{MeshAccess, PlaintextCall};
-use super::resolved_rules::{ResolvedRules, TargetView};
-use super::rules_watch::{RulesState, ServiceRules};
+use super::resolved_rules::ResolvedRules;
+use super::rules_watch::ServiceRules;
 use super::stats::CallStats;
+use super::targets::Targets;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
 use crate::error::{Error, chain};
@@ -166,15 +167,6 @@ impl Destination {
         }
     }
 
-    /// As [`Self::targets`]; none while the rules are unknown.
-    pub(super) fn known_targets(&self) -> Option<Vec<TargetView>> {
-        let is_unknown = self
-            .rules
-            .as_ref()
-            .is_some_and(|rules| matches!(*rules.state().borrow(), RulesState::Unknown));
-        (!is_unknown).then(|| self.targets())
-    }
-
     /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
     pub(super) fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
         match self.resolved_rules() {
@@ -183,18 +175,12 @@ impl Destination {
         }
     }
 
-    /// Returns where calls go: the targets of the rules, or else the service itself.
-    pub(super) fn targets(&self) -> Vec<TargetView> {
-        if let Some(rules) = self.resolved_rules() {
-            return rules.views();
-        }
-
-        vec![TargetView {
-            service: Arc::clone(self.balancer.snapshot().service()),
-            subset: None,
+    /// Returns a handle that tells where calls go, now and later.
+    pub(super) fn targets(&self) -> Targets {
+        Targets {
             balancer: self.balancer.clone(),
-            is_active: true,
-        }]
+            rules: self.rules.clone(),
+        }
     }
 }
 

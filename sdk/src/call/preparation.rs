@@ -67,6 +67,7 @@ impl<P> Upstream<P> {
             classifier: self.classifier,
             hedges: self.hedges.as_ref(),
             sets_host,
+            method: request.method().clone(),
             log,
             refusals: CapacityRefusals::default(),
             permit,

@@ -11,13 +11,12 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
 use tokio::time::{Sleep, sleep_until};
 
-use super::classify::Awaited;
-use super::dead_server::{SERVER_IS_DEAD, ServerWatch};
 use super::deadline::Deadline;
 use super::judged_body::JudgedBody;
 use super::limiter::Permit;
+use super::server_watch::{Carried, ServerWatch};
+use super::stream_watch::StreamWatch;
 use super::transport::Connection;
-use crate::balance::PickGuard;
 use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
 use crate::net::{PooledConnection, RequestBody, Upload};
@@ -31,8 +30,9 @@ const READING: &str = "reading the body of a response";
 /// upgraded stream.
 ///
 /// Reading fails when the deadline of the call passes. The source of that error is an [`io::Error`]
-/// of the kind `TimedOut`. A body without a length also fails, with `ConnectionAborted`, when it
-/// has been silent for ten seconds in which the registry got no sign of life from its instance.
+/// of the kind `TimedOut`. A body without a length also fails, with `ConnectionAborted`, when its
+/// instance is dead and another can take its place. So do gRPC streams and server-sent events when
+/// another instance has taken over the tag for which theirs was chosen.
 pub struct ResponseBody<B: RequestBody>(pub(super) CallBody<B, PooledConnection<EndpointKey, B>>);
 
 /// The body of a response over any transport.
@@ -44,7 +44,7 @@ struct Parts<B, C: Connection> {
     incoming: Option<C::Body>,
     connection: Option<C>,
     judged: Option<JudgedBody>,
-    server: ServerWatch,
+    watch: StreamWatch,
     // The permit under the concurrency limit, if there is one.
     permit: Option<Permit>,
     // The request body, whose failure also ends the response.
@@ -57,16 +57,16 @@ impl<B: RequestBody, C: Connection> CallBody<B, C> {
     pub(super) fn new(
         incoming: C::Body,
         connection: Option<C>,
-        picked: Box<PickGuard>,
-        awaited: Awaited,
+        judged: JudgedBody,
+        watch: StreamWatch,
         permit: Option<Permit>,
         upload: Option<Upload<B>>,
         deadline: Option<Deadline>,
     ) -> Self {
         let is_empty = incoming.is_end_stream();
         let mut parts = Box::new(Parts {
-            server: ServerWatch::new(Arc::clone(picked.member())),
-            judged: Some(JudgedBody::new(picked, awaited, &incoming)),
+            watch,
+            judged: Some(judged),
             incoming: Some(incoming),
             connection,
             permit,
@@ -140,21 +140,21 @@ impl<B: RequestBody> ResponseBody<B> {
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {
-        self.0.0.server.member.endpoint()
+        self.0.0.watch.server.endpoint()
     }
 
-    /// Resolves when the registry has had no sign of life from the endpoint for ten seconds, and
-    /// lists a healthy one. For an upgraded connection, such as a WebSocket, which only the
-    /// application can close.
+    /// For an upgraded connection, such as a WebSocket, which only the application can close.
+    /// Resolves when the endpoint is dead or has lost its tag, and another can take its place.
     pub fn server_lost(&self) -> impl Future<Output = ()> + Send + use<B> {
-        let mut server = self.watch_server();
-        std::future::poll_fn(move |cx| server.poll_dead(cx))
+        let mut watch = StreamWatch::new(self.watch_server(), self.0.0.watch.targets.clone());
+        std::future::poll_fn(move |cx| watch.poll_end(cx).map(drop))
     }
 
     /// Begins to follow the endpoint, for an upgraded connection.
     #[must_use]
     pub(crate) fn watch_server(&self) -> ServerWatch {
-        ServerWatch::new(Arc::clone(&self.0.0.server.member))
+        let member = Arc::clone(&self.0.0.watch.server.member);
+        ServerWatch::new(member, Carried::Subscription)
     }
 }
 
@@ -168,15 +168,14 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
         if let Some(incoming) = &mut self.incoming {
             let frame = Pin::new(&mut *incoming).poll_frame(cx);
             if frame.is_ready() {
-                self.server.moved();
+                self.watch.server.heard();
                 return frame;
             }
 
-            let may_be_stream = incoming.size_hint().exact().is_none();
-            if may_be_stream && self.server.poll_dead(cx).is_ready() {
+            if let Poll::Ready(ending) = self.watch.poll_end(cx) {
                 self.incoming = None;
-                let dead = io::Error::new(io::ErrorKind::ConnectionAborted, SERVER_IS_DEAD);
-                return Poll::Ready(Some(Err(C::body_error(dead))));
+                let ended = io::Error::new(io::ErrorKind::ConnectionAborted, ending);
+                return Poll::Ready(Some(Err(C::body_error(ended))));
             }
             if !self.timer.has_expired(cx) {
                 return Poll::Pending;

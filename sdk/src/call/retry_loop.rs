@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::EXPECT;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, Method, Response, StatusCode};
+use http_body::Body;
 
 use super::attempt::{
     AttemptObserver, AttemptResponse, AttemptResult, AttemptSettings, Sent, may_have_been_delivered,
@@ -24,15 +25,18 @@ use super::classify::ResponseClassifier;
 use super::deadline::Deadline;
 use super::hedge::Hedges;
 use super::hedged_attempt::{self, Hedge};
+use super::judged_body::JudgedBody;
 use super::limiter::Permit;
 use super::normalize_request::{BoxedRequest, buffer_body, clone_request};
 use super::plan::CallPlan;
 use super::response_body::CallBody;
+use super::server_watch::{Carried, ServerWatch};
+use super::stream_watch::StreamWatch;
 use super::transport::Transport;
 use crate::balance::PickGuard;
 use crate::error::CallError;
 use crate::load::{self, BOUND_HEADER};
-use crate::net::{RequestBody, has_header};
+use crate::net::{RequestBody, has_header, is_subscription};
 use crate::retry::Advice;
 use crate::snapshot::Member;
 
@@ -48,6 +52,7 @@ pub(crate) struct RetryLoop<'a, T> {
     pub(super) hedges: Option<&'a Hedges>,
     /// Whether the application set no `Host`, so that it changes with the endpoint.
     pub(super) sets_host: bool,
+    pub(super) method: Method,
     pub(super) log: AttemptLog<'a>,
     pub(super) refusals: CapacityRefusals<Arc<Member>>,
     /// The permit under the concurrency limit, if there is one. The response's body takes it over.
@@ -75,7 +80,7 @@ impl<T> RetryLoop<'_, T> {
         // What that response's headers said about whether and when to retry.
         let mut advice = Advice::default();
 
-        let mut next_endpoint = self.pick();
+        let mut next_endpoint = self.log.first_pick().await;
         while let Some(picked) = next_endpoint {
             let result = self.attempt(picked, request).await;
 
@@ -330,8 +335,28 @@ impl<T> RetryLoop<'_, T> {
         // `awaited` says whether the body or gRPC's trailers must still arrive before the call
         // counts as a success of its endpoint.
         let deadline = self.plan.limits.deadline;
+        let watch = self.watch_of(&response, &picked);
+        let judged = JudgedBody::new(picked, awaited, response.body());
         response
-            .map(|body| CallBody::new(body, connection, picked, awaited, permit, upload, deadline))
+            .map(|body| CallBody::new(body, connection, judged, watch, permit, upload, deadline))
+    }
+
+    /// Returns the watch that ends a response without a length if it outlives its use.
+    fn watch_of(&self, response: &Response<impl Body>, picked: &PickGuard) -> StreamWatch {
+        let may_stay_open = response.body().size_hint().exact().is_none()
+            || response.status() == StatusCode::SWITCHING_PROTOCOLS
+            || self.method == Method::CONNECT;
+        let carried = if may_stay_open && is_subscription(&self.method, response.headers()) {
+            Carried::Subscription
+        } else {
+            Carried::Response
+        };
+
+        let server = ServerWatch::new(Arc::clone(picked.member()), carried);
+        StreamWatch::new(
+            server,
+            may_stay_open.then(|| self.plan.destination.targets()),
+        )
     }
 }
 

@@ -200,7 +200,7 @@ impl<B: RequestBody> HttpService<B> {
     /// Returns where calls go: the targets of the registry's rules, or else the service itself.
     #[must_use]
     pub fn targets(&self) -> Vec<TargetView> {
-        self.shared.destination.targets()
+        self.shared.destination.targets().views()
     }
 
     /// Returns a connector for other protocols with the same rules, settings, retry budget and

@@ -17,11 +17,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::attempt_log::AttemptLog;
 use super::deadline::Deadline;
 use super::destination::Destination;
+use super::end_signal::{EndSignal, Half};
 use super::mesh_access::{NeedsMutualTls, PlaintextCall};
 use super::plan::{CallPlan, CallTarget, Subject};
-use super::removal::REMOVED_GRACE;
-use super::removal_signal::{Half, RemovalSignal};
 use super::resolved_rules::TargetView;
+use super::server_watch::REMOVED_GRACE;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
@@ -126,9 +126,9 @@ impl Connector {
     }
 
     /// Sets how long a connection stays usable after its instance was deregistered, went into
-    /// maintenance or lost the tag, or a rule or a failover led elsewhere: 30 s by default. With
-    /// zero, pools follow the primary of a database within a second. With [`Duration::MAX`],
-    /// connections never end for this reason.
+    /// maintenance or lost the tag, or a rule or a failover led elsewhere: 30 s by default. With the
+    /// default only, it ends sooner when another instance has that tag. With [`Duration::MAX`],
+    /// connections never end for these reasons.
     #[must_use]
     pub fn removed_grace(self, removed_grace: Duration) -> Self {
         Self {
@@ -140,14 +140,14 @@ impl Connector {
     /// As [`Self::targets`]; none while the rules are unknown.
     #[must_use]
     pub(crate) fn known_targets(&self) -> Option<Vec<TargetView>> {
-        self.destination.known_targets()
+        self.destination.targets().known()
     }
 
     /// Returns where connections go: the targets of the registry's rules, or else the service
     /// itself.
     #[must_use]
     pub fn targets(&self) -> Vec<TargetView> {
-        self.destination.targets()
+        self.destination.targets().views()
     }
 
     /// Returns the balancer.
@@ -169,8 +169,8 @@ impl Connector {
             .connect_with(request, None, |stream, _| std::future::ready(Ok(stream)))
             .await?;
 
-        let removal = RemovalSignal::start(
-            self.destination.clone(),
+        let end = EndSignal::start(
+            self.destination.targets(),
             Arc::clone(picked.member()),
             self.removed_grace,
         );
@@ -180,7 +180,7 @@ impl Connector {
             stream,
             counted: picked.open_connection(),
             picked,
-            removal,
+            end,
             written: false,
             recorded: Recorded::Nothing,
         })
@@ -208,7 +208,7 @@ impl Connector {
         );
 
         let mut log = AttemptLog::new(&plan)?.for_connection();
-        let first_endpoint = log.pick();
+        let first_endpoint = log.first_pick().await;
         let ((opened, address), mut attempt) = log
             .connect(first_endpoint, |target, member| {
                 self.attempt(&plan, target, member, &handshake)
@@ -276,14 +276,15 @@ impl Connector {
     }
 }
 
-/// A connection to an endpoint, which counts as in flight until it is dropped. After
-/// [`Connector::removed_grace`], its reads and writes fail with `ConnectionReset`.
+/// A connection to an endpoint, which counts as in flight until it is dropped. Its reads and writes
+/// fail with `ConnectionReset` when its instance is dead or has lost its tag, and another can take
+/// its place; also after [`Connector::removed_grace`].
 #[derive(Debug)]
 pub struct ServiceStream {
     stream: Stream,
     picked: PickGuard,
     counted: OpenConnection,
-    removal: RemovalSignal,
+    end: EndSignal,
     /// Whether the application has written to the stream.
     written: bool,
     recorded: Recorded,
@@ -395,7 +396,7 @@ impl AsyncRead for ServiceStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.removal.check(Half::Read, cx)?;
+        this.end.check(Half::Read, cx)?;
         ready!(this.poll_plaintext_admitted(cx))?;
 
         let filled_before = buf.filled().len();
@@ -405,6 +406,7 @@ impl AsyncRead for ServiceStream {
         // A read without bytes is the end of the stream, unless the buffer was full.
         if buf.filled().len() > filled_before {
             this.counted.received(buf.filled().len() - filled_before);
+            this.end.heard();
             this.record_data();
         } else if read.is_ok() && has_room {
             this.record_end();
@@ -427,7 +429,7 @@ impl AsyncWrite for ServiceStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.removal.check(Half::Write, cx)?;
+        this.end.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write(cx, bytes));
         this.record_error(written.inspect(|bytes| this.counted.sent(*bytes)))
@@ -439,7 +441,7 @@ impl AsyncWrite for ServiceStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.removal.check(Half::Write, cx)?;
+        this.end.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices));
         this.record_error(written.inspect(|bytes| this.counted.sent(*bytes)))
@@ -451,7 +453,7 @@ impl AsyncWrite for ServiceStream {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.removal.check(Half::Write, cx)?;
+        this.end.check(Half::Write, cx)?;
         let flushed = ready!(Pin::new(&mut this.stream).poll_flush(cx));
         this.record_error(flushed)
     }

@@ -94,6 +94,8 @@ pub struct EndpointStats {
     pub(crate) streams: Streams,
     /// Whether the registry last said that it gets no sign of life. That outlasts a removal.
     is_unresponsive: AtomicBool,
+    /// Whether it also said that the endpoint is gone, and not busy.
+    is_lost: AtomicBool,
     /// The addresses of its host name. Their type is that of `call::host_name`, a later layer,
     /// because they are endpoints with a balancer themselves.
     pub(crate) host_name: AssertUnwindSafe<OnceLock<Arc<dyn Any + Send + Sync>>>,
@@ -145,6 +147,7 @@ impl EndpointStats {
             response_times: ResponseTimes::default(),
             streams: Streams::default(),
             is_unresponsive: AtomicBool::new(false),
+            is_lost: AtomicBool::new(false),
             host_name: AssertUnwindSafe::default(),
         }
     }
@@ -202,13 +205,24 @@ impl EndpointStats {
     }
 
     /// Follows what the registry says about the endpoint's signs of life.
-    pub(crate) fn set_unresponsive(&self, is_unresponsive: bool) {
+    pub(crate) fn set_unresponsive(&self, is_unresponsive: bool, is_lost: bool) {
         self.is_unresponsive.store(is_unresponsive, Relaxed);
+        self.is_lost.store(is_lost, Relaxed);
+    }
+
+    /// Reports whether the registry gets no sign of life from the endpoint, which may only be busy.
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.is_unresponsive.load(Relaxed)
+    }
+
+    /// Reports whether the registry says that its process or its host is gone.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost.load(Relaxed)
     }
 
     /// Reports whether the registry gets no sign of life from the endpoint, and lists a healthy one.
     pub(crate) fn is_given_up(&self) -> bool {
-        self.is_unresponsive.load(Relaxed) && self.shared().has_eligible()
+        self.is_unresponsive() && self.shared().has_eligible()
     }
 
     /// Returns the number of calls since the endpoint is known.

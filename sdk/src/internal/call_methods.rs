@@ -7,9 +7,9 @@ use std::sync::Arc;
 use http::{Request, Response};
 
 use crate::balance::{PickGuard, PickRequest};
-use crate::call::dead_server::ServerWatch;
 use crate::call::declared_protocol::{Declared, DeclaredProtocol};
 use crate::call::limiter::Limiter;
+use crate::call::server_watch::ServerWatch;
 use crate::call::{Connector, Deadline, HttpService, ResponseBody, TargetView};
 use crate::endpoint::EndpointKey;
 use crate::error::CallError;

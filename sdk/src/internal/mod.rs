@@ -18,7 +18,7 @@ pub use client_methods::{AcmeExt, ClientBuilderExt};
 pub use server_methods::ContextExt;
 #[cfg(feature = "tls")]
 pub use server_methods::MeshExt;
-pub use server_methods::{InProcessCheckExt, LoadReporterExt, ServiceExt};
+pub use server_methods::{InProcessCheckExt, LoadReporterExt, RegisteredExt, ServiceExt};
 
 #[cfg(feature = "tls")]
 pub use crate::client::acme::AcmeCache;
@@ -40,12 +40,11 @@ pub mod balance {
 /// The parts of a call that a proxy puts together itself.
 pub mod call {
     pub use crate::call::classify::{awaits_grpc_status, counted_status};
-    pub use crate::call::dead_server::ServerWatch;
     pub use crate::call::declared_protocol::{Declared, DeclaredProtocol};
     pub use crate::call::limiter::Limiter;
-    pub use crate::call::removal::{REMOVED_GRACE, Removal};
     pub use crate::call::resolved_rules::{ResolvedRules, WatchService};
     pub use crate::call::served::{ServedCall, ServedLog};
+    pub use crate::call::server_watch::{Carried, Ending, REMOVED_GRACE, ServerWatch};
     pub use crate::call::time_limits::DefaultResponseTimeout;
     pub use crate::call::trace_context::TraceParent;
 }

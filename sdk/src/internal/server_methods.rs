@@ -6,7 +6,7 @@ use std::time::Duration;
 #[cfg(feature = "check")]
 use crate::check::{Context, Source};
 use crate::load::LoadReporter;
-use crate::registration::{Finding, InProcessCheck, Service};
+use crate::registration::{Finding, InProcessCheck, Registered, Service};
 #[cfg(feature = "tls")]
 use {
     crate::mesh::{Mesh, MeshStream, accept::RefusedCaller},
@@ -22,6 +22,18 @@ pub trait ServiceExt {
 impl ServiceExt for Service {
     fn default_meta(self, key: &str, value: &str) -> Self {
         self.default_meta(key, value)
+    }
+}
+
+/// What the sidecar tells a [`Registered`] about its application.
+pub trait RegisteredExt {
+    /// Has the drain say that it follows a crash.
+    fn note_crash(&self);
+}
+
+impl RegisteredExt for Registered {
+    fn note_crash(&self) {
+        self.note_crash();
     }
 }
 

@@ -1,7 +1,7 @@
 //! Looks for headers that most messages do not have.
 
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 /// The header or trailer with the status of a gRPC call. A name given as text would be parsed at
 /// each lookup.
@@ -19,6 +19,16 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     };
     let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");
     suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';' | b' ')))
+}
+
+/// Reports whether a response is a gRPC stream or server-sent events, which its client asks for again
+/// when it ends. Events that respond to a POST are its result instead.
+pub(crate) fn is_subscription(method: &Method, headers: &HeaderMap) -> bool {
+    let is_events = || {
+        find_header(headers, &CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
+    };
+    is_grpc(headers) || (method == Method::GET && is_events())
 }
 
 /// As [`HeaderMap::contains_key`].

@@ -52,7 +52,7 @@ pub use dialer::Stream;
 pub use dialer::{Dialer, Memory, MemoryListener, memory};
 pub use discard_body::discard;
 pub use file_version::FileVersion;
-pub(crate) use header_scan::GRPC_STATUS;
+pub(crate) use header_scan::{GRPC_STATUS, is_subscription};
 pub use header_scan::{find_header, has_header, is_grpc, remove_header};
 pub(crate) use hyper_error::hyper_error;
 pub(crate) use pool::Peer;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderValue, Method};
 use http_body::Frame;
 use tokio::time::{Instant, Sleep};
@@ -49,20 +49,14 @@ impl QuietStream {
     /// cancelled when the server stops accepting.
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap, draining: &CancellationToken) -> Option<Self> {
-        if crate::net::has_header(headers, &CONTENT_LENGTH) {
-            return None;
-        }
-
-        let kind = crate::net::find_header(headers, &CONTENT_TYPE)?.as_bytes();
-        let is_grpc = crate::net::is_grpc(headers);
-        // Events that respond to a POST are its result, and their client does not ask again.
-        let is_events = method == Method::GET && kind.starts_with(b"text/event-stream");
-        if !is_grpc && !is_events {
+        if crate::net::has_header(headers, &CONTENT_LENGTH)
+            || !crate::net::is_subscription(method, headers)
+        {
             return None;
         }
 
         Some(Self {
-            is_grpc,
+            is_grpc: crate::net::is_grpc(headers),
             last_frame_at: Instant::now(),
             wait: Wait::ForDrain(Box::pin(draining.clone().cancelled_owned())),
             overdue: None,
@@ -144,6 +138,8 @@ fn unavailable() -> Frame<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use http::header::CONTENT_TYPE;
+
     use std::future::poll_fn;
 
     use tokio::time::timeout;

@@ -155,6 +155,11 @@ impl Registered {
         self.state.set_reported(status, output.into());
     }
 
+    /// Has the drain say that it follows a crash, so that callers do not wait for a restart.
+    pub(crate) fn note_crash(&self) {
+        self.state.set_crashed();
+    }
+
     /// Replaces the tags. Like changes of metadata and weights, this is sent in the background
     /// until the registry has it; the status, the checks and maintenance mode stay as they are.
     ///

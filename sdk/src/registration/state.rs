@@ -9,7 +9,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::check::STARTING;
 use callboard_proto::condition::{self, Cause, Condition};
 use callboard_proto::definition::Figures;
-use callboard_proto::text_facts::{DRAINING_OUTPUT, RUNTIME_STUCK};
+use callboard_proto::text_facts::{CRASHED_OUTPUT, DRAINING_OUTPUT, RUNTIME_STUCK};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -93,6 +93,7 @@ struct Health {
     reported: Finding,
     checks: Vec<CheckState>,
     draining: bool,
+    has_crashed: bool,
     // Whether the status has been critical from the beginning.
     is_starting: bool,
     // Since when the application's runtime has been stuck.
@@ -131,6 +132,7 @@ impl SharedState {
                 reported: Finding::of_output(service.status, service.output.clone()),
                 checks: checks.iter().map(CheckState::before_first_run).collect(),
                 draining: false,
+                has_crashed: false,
                 is_starting: true,
                 stuck: None,
                 has_runtime_ended: false,
@@ -227,6 +229,10 @@ impl SharedState {
         self.wake.notify_one();
     }
 
+    pub(super) fn set_crashed(&self) {
+        self.health.lock().has_crashed = true;
+    }
+
     pub(super) fn is_draining(&self) -> bool {
         self.health.lock().draining
     }
@@ -277,10 +283,15 @@ impl Health {
     /// Returns the worst status, and an output that names its sources.
     fn status(&self) -> Finding {
         if self.draining {
+            let (output, condition) = if self.has_crashed {
+                (CRASHED_OUTPUT, Condition::CRASHED)
+            } else {
+                (DRAINING_OUTPUT, Condition::DRAINING)
+            };
             return Finding {
                 status: CheckStatus::Critical,
-                output: DRAINING_OUTPUT.to_owned(),
-                condition: Condition::DRAINING,
+                output: output.to_owned(),
+                condition,
             };
         }
 

@@ -382,7 +382,7 @@ where
                 .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
         };
         let mut attempts = AttemptLog::new(plan)?;
-        let mut next_pick = attempts.pick();
+        let mut next_pick = attempts.first_pick().await;
 
         loop {
             // `connect` makes the retries of step 1 itself. Without a pick, it fails the call.

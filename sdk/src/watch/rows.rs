@@ -7,7 +7,7 @@ use callboard_proto::api::agent::SLOT_META;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
-use callboard_proto::condition::{Cause, Condition};
+use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::{STARTED_META, UDP_META};
 
 use crate::endpoint::{Endpoint, Health, Proxied};
@@ -62,14 +62,17 @@ fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Conditio
     endpoint.is_busy = endpoint.health() == Health::Critical
         && !endpoint.is_in_maintenance
         && critical_checks(entry).all(|check| condition_of(check) == timed_out);
-    endpoint.is_unresponsive = critical_checks(entry).any(|check| {
-        let cause = condition_of(check).cause;
-        check.id.as_str() == SERF_HEALTH
-            || matches!(
-                cause,
-                Cause::Expired | Cause::ProcessEnded | Cause::TimedOut
-            )
-    });
+    endpoint.is_lost = critical_checks(entry).any(|check| shows_loss(check, condition_of(check)));
+    endpoint.is_unresponsive = endpoint.is_lost
+        || critical_checks(entry).any(|check| condition_of(check).cause == Cause::TimedOut);
+
+    // An instance that has crashed drains too, but nobody has planned that.
+    let mut phases = critical_checks(entry).map(|check| condition_of(check).phase);
+    if !endpoint.is_lost
+        && let Some(phase) = phases.find(|phase| *phase != Phase::Running)
+    {
+        endpoint.phase = phase;
+    }
 
     // Callers report their failures to the leader, which adds this check if several agree.
     let mut checks = entry.checks.iter();
@@ -93,6 +96,18 @@ fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Conditio
         Some(slot) => endpoint.in_slot(slot),
         None => endpoint,
     }
+}
+
+/// Returns whether a critical check says that the process or the host of its instance is gone.
+fn shows_loss(check: &HealthCheck, condition: Condition) -> bool {
+    // The kernel of a busy host still accepts or refuses a connection. A check without an output has
+    // not run yet.
+    let is_unreachable =
+        &*check.kind == "tcp" && !check.output.is_empty() && condition.cause != Cause::NotListening;
+
+    check.id.as_str() == SERF_HEALTH
+        || matches!(condition.cause, Cause::Expired | Cause::ProcessEnded)
+        || is_unreachable
 }
 
 /// Builds an endpoint with the identity and the address of a row. An instance without an address

@@ -10,6 +10,8 @@ pub(crate) struct TunnelState {
     /// An exchange seems incomplete: the client has spoken last and may be waiting, as for a slow
     /// query, or a message has arrived only in part.
     awaits_more: AtomicBool,
+    /// Whether bytes have come from the instance since the worker last asked.
+    has_heard: AtomicBool,
 }
 
 impl TunnelState {
@@ -25,6 +27,17 @@ impl TunnelState {
     #[inline]
     pub(crate) fn set_awaits_more(&self, awaits: bool) {
         self.awaits_more.store(awaits, Relaxed);
+    }
+
+    /// Records that bytes have come from the instance.
+    #[inline]
+    pub(crate) fn heard(&self) {
+        self.has_heard.store(true, Relaxed);
+    }
+
+    /// Returns whether that has happened since the last call.
+    pub(crate) fn take_heard(&self) -> bool {
+        self.has_heard.swap(false, Relaxed)
     }
 
     /// Returns whether closing the tunnel would lose bytes that it has read.

@@ -171,6 +171,9 @@ impl<'a> Flow<'a> {
         total.fetch_add(length as u64, Relaxed);
         self.bytes[from as usize].fetch_add(length as u64, Relaxed);
         self.state.record_activity();
+        if from == Side::Instance {
+            self.state.tunnel.heard();
+        }
 
         match (self.summarized.get(), from) {
             (Some(connection), Side::Client) => connection.sent(length),

@@ -393,8 +393,7 @@ impl Exchange<'_> {
                     if is_websocket {
                         flow.follow_frames();
                     }
-                    let watch = Some(body.watch_server());
-                    tunnel::relay(links, &worker, &upstream, body.endpoint(), watch, &flow).await;
+                    tunnel::relay(links, &worker, &upstream, body.watch_server(), &flow).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use callboard::balance::{Outcome, PickGuard};
 use callboard::call::{CallError, Deadline, Reason};
+use callboard::internal::call::{Carried, ServerWatch};
 use callboard::internal::net::Stream;
 use callboard::internal::{ConnectorExt as _, PickGuardExt as _, Rejection};
 use futures_util::TryFutureExt;
@@ -141,13 +142,12 @@ async fn relay(
         return Ok(picked);
     };
 
-    let instance = Arc::clone(picked.member());
+    let watch = ServerWatch::new(Arc::clone(picked.member()), Carried::Bytes);
     let joined = pin!(tunnel::relay(
         [&mut client.link, &mut server],
         worker,
         upstream,
-        instance.endpoint(),
-        None,
+        watch,
         flow
     ));
     flow.watch(&mut picked, joined).await;

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::balance::Endpoint;
 use callboard::internal::call::ServerWatch;
 use futures_util::TryFutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -37,23 +36,21 @@ const CLOSE_WAIT: Duration = Duration::from_millis(500);
 
 thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into_boxed_slice()));
 
-/// Runs a tunnel between a client and `instance`: copies bytes both ways until both directions have
+/// Runs a tunnel between a client and the instance of `watch`: copies bytes both ways until both directions have
 /// ended, one fails, or the sidecar closes the tunnel. `flow` counts the bytes, and notes which
-/// side has failed. With `watch`, the tunnel ends when the instance is dead.
+/// side has failed.
 pub(crate) async fn relay(
     [client, server]: [&mut Link; 2],
     worker: &Worker,
     upstream: &Arc<WorkerUpstream>,
-    instance: &Endpoint,
-    watch: Option<ServerWatch>,
+    watch: ServerWatch,
     flow: &Flow<'_>,
 ) {
     upstream.counters().tunnels.fetch_add(1, Relaxed);
     client.keep_alive(upstream.shared.timeouts.keepalive);
     server.keep_alive(upstream.shared.timeouts.keepalive);
-    // The worker aborts a tracked tunnel if it stays idle, or if its instance has left the
-    // upstream.
-    let tunnel = worker.tunnels.add(upstream, instance, watch, flow.state());
+    // The worker aborts a tracked tunnel if it stays idle, or has outlived its use.
+    let tunnel = worker.tunnels.add(upstream, watch, flow.state());
 
     let websocket_is_over = async {
         worker.closed.of(&upstream.shared).overdue.cancelled().await;
@@ -77,7 +74,7 @@ pub(crate) async fn relay(
         Some(Err(error)) if flow.rejection().is_some() => {
             tracing::warn!(
                 service = upstream.shared.label,
-                instance = instance.id(),
+                instance = tunnel.instance_id(),
                 %error,
                 "the instance refused the connection; client connection reset"
             );
@@ -146,7 +143,8 @@ async fn copy_both_ways(
     // Bytes that were read before the tunnel began, as for protocol detection, are sent first.
     let client_buffered = take(&mut client.buffered);
     let server_buffered = take(&mut server.buffered);
-    let half_close = |()| tunnel.half_closed();
+    let client_ended = |()| tunnel.client_ended();
+    let instance_ended = |()| tunnel.instance_ended();
 
     // Two plain sockets can use the thread's shared buffer, so an idle tunnel needs none of its
     // own.
@@ -154,8 +152,9 @@ async fn copy_both_ways(
         (&mut client.transport, &mut server.transport)
     {
         return tokio::try_join!(
-            copy_one_way(Side::Client, client, client_buffered, server, flow).map_ok(half_close),
-            copy_one_way(Side::Instance, server, server_buffered, client, flow).map_ok(half_close),
+            copy_one_way(Side::Client, client, client_buffered, server, flow).map_ok(client_ended),
+            copy_one_way(Side::Instance, server, server_buffered, client, flow)
+                .map_ok(instance_ended),
         )
         .map(drop);
     }
@@ -173,9 +172,9 @@ async fn copy_both_ways(
 
         tokio::try_join!(
             copy_one_way_layered(Side::Client, from_client, client_is_tcp, to_server, flow)
-                .map_ok(half_close),
+                .map_ok(client_ended),
             copy_one_way_layered(Side::Instance, from_server, server_is_tcp, to_client, flow)
-                .map_ok(half_close),
+                .map_ok(instance_ended),
         )
         .map(drop)
     })

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use callboard::internal::call::ServedLog;
-use callboard::internal::{ClientExt as _, ServiceExt as _};
+use callboard::internal::{ClientExt as _, RegisteredExt as _, ServiceExt as _};
 use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
@@ -268,6 +268,13 @@ impl Registration {
         let instance = registered.id().to_owned();
         registered.hand_over().await;
         instance
+    }
+
+    /// Tells callers that the coming drain is no planned restart.
+    pub(crate) fn note_crash(&self) {
+        if let Some(registered) = &self.registered {
+            registered.note_crash();
+        }
     }
 
     /// Marks the application critical, waits for the settle time, runs `finish`, then deregisters.

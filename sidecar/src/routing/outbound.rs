@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use callboard::internal::ConnectorExt as _;
+use callboard::internal::call::{Carried, ServerWatch};
 use callboard::internal::name::{Host, HostError};
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
@@ -252,16 +253,9 @@ async fn connect(
         };
 
         let flow = Flow::new(&state, upstream.counters());
-        let instance = Arc::clone(picked.member());
+        let watch = ServerWatch::new(Arc::clone(picked.member()), Carried::Bytes);
         let links = [&mut Link::upgraded(upgraded), &mut server];
-        let copying = pin!(tunnel::relay(
-            links,
-            &worker,
-            &upstream,
-            instance.endpoint(),
-            None,
-            &flow
-        ));
+        let copying = pin!(tunnel::relay(links, &worker, &upstream, watch, &flow));
         // This runs the tunnel, and tells the balancer whether the instance has served it well.
         flow.watch(&mut picked, copying).await;
     });

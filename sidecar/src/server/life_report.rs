@@ -42,16 +42,19 @@ impl LifeReport {
         })
     }
 
+    /// Returns how the application has ended, if it has done so by itself.
+    pub(super) fn application_exit(&self) -> Option<ProcessExit> {
+        let status = self.application_exit.get()?;
+        let mut exit = ProcessExit::default();
+        exit.code = status.code().unwrap_or_default();
+        exit.signal = status.signal();
+        Some(exit)
+    }
+
     /// Call it just before the clients shut down, which sends their last summaries.
     pub(super) fn end(&self) {
-        let mut exit = ProcessExit::default();
-        if let Some(status) = self.application_exit.get() {
-            exit.code = status.code().unwrap_or_default();
-            exit.signal = status.signal();
-        }
-
         if let Some(client) = &self.client {
-            client.report_exit(exit);
+            client.report_exit(self.application_exit().unwrap_or_default());
         }
     }
 }

@@ -254,6 +254,12 @@ impl Running {
             } else {
                 Duration::ZERO
             };
+            if let Some(exit) = life.application_exit() {
+                stop.note_application_ended();
+                if exit.is_crash() {
+                    self.registration.note_crash();
+                }
+            }
             stop.drain(settle, self.registration, lifecycle.before_close)
                 .await;
         }

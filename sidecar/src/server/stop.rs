@@ -111,11 +111,19 @@ impl Stop<'_> {
                     "drain time exceeded by the application; killing it if it is a child process"
                 );
             }
+            self.note_application_ended();
         }
 
         self.phase.send_replace(ShutdownPhase::Closing);
         // The workers now close their listeners. Requests that outlast the deadline are aborted.
         self.wait_for_workers(deadline).await;
+    }
+
+    /// From here on, no connection is waited for that the application has closed.
+    pub(crate) fn note_application_ended(&self) {
+        for worker in self.workers {
+            worker.closed.has_application_ended.store(true, Relaxed);
+        }
     }
 
     /// Closes the inbound port, and waits for its requests. Open connections are served until none

@@ -1,5 +1,5 @@
-//! Ends the TCP connections and tunnels of a worker that are idle, whose instance has left their
-//! upstream or is dead, or that would hold up a stop with nothing in flight.
+//! Ends the TCP connections and tunnels of a worker that are idle, that have outlived their use
+//! by the SDK's [`ServerWatch`], or that would hold up a stop with nothing in flight.
 //!
 //! The worker checks them once a second, so that the copying needs no timer.
 
@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use callboard::balance::Endpoint;
 use callboard::internal::ConnectorExt as _;
-use callboard::internal::call::{Removal, ServerWatch};
+use callboard::internal::call::{Ending, ServerWatch};
 use callboard::internal::registration::QUIET_AFTER;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -24,10 +23,8 @@ use crate::config::Timeouts;
 pub(crate) enum CloseReason {
     #[error("idle for {0:?}")]
     Idle(Duration),
-    #[error("the instance left the upstream or went into maintenance {0:?} ago")]
-    Removed(Duration),
-    #[error("it is silent, and the registry gets no sign of life from the instance")]
-    Dead,
+    #[error(transparent)]
+    Outlived(Ending),
     #[error("one side does not acknowledge data or keepalive probes")]
     Unreachable,
     #[error("the sidecar is stopping")]
@@ -41,6 +38,8 @@ pub(crate) enum CloseReason {
 pub(crate) struct ClosedPorts {
     pub(crate) inbound: PortClosing,
     pub(crate) outbound: PortClosing,
+    /// Whether the application that the sidecar has started has ended.
+    pub(crate) has_application_ended: AtomicBool,
 }
 
 /// The steps in which a port closes. Each token is cancelled at its step.
@@ -69,14 +68,35 @@ pub(crate) struct Tunnel {
     instance_id: Box<str>,
     instance_address: Box<str>,
     state: Arc<ConnectionState>,
-    is_half_closed: AtomicBool,
+    has_client_ended: AtomicBool,
+    has_instance_ended: AtomicBool,
     close_reason: OnceLock<CloseReason>,
 }
 
 impl Tunnel {
-    /// Notes that one direction has ended.
-    pub(crate) fn half_closed(&self) {
-        self.is_half_closed.store(true, Relaxed);
+    /// Notes that all bytes of the client, and their end, have been passed on.
+    pub(crate) fn client_ended(&self) {
+        self.has_client_ended.store(true, Relaxed);
+    }
+
+    /// The same for the instance.
+    pub(crate) fn instance_ended(&self) {
+        self.has_instance_ended.store(true, Relaxed);
+    }
+
+    /// Returns whether the application has ended, and has left nothing to pass on. Its peer may never
+    /// close the other direction, as with a pool or a blocking read of a queue.
+    fn is_orphaned(&self, closed: &ClosedPorts) -> bool {
+        let own_side = if self.upstream.shared.is_application() {
+            &self.has_instance_ended
+        } else {
+            &self.has_client_ended
+        };
+        closed.has_application_ended.load(Relaxed) && own_side.load(Relaxed)
+    }
+
+    pub(crate) fn instance_id(&self) -> &str {
+        &self.instance_id
     }
 
     /// Returns why the tunnel was signalled to close.
@@ -109,7 +129,9 @@ impl Tunnel {
         }
         // A tunnel that one side has closed always has a limit, or a forgetful client could hold it
         // for ever.
-        self.is_half_closed.load(Relaxed).then_some(timeouts.idle)
+        let is_half_closed =
+            self.has_client_ended.load(Relaxed) || self.has_instance_ended.load(Relaxed);
+        is_half_closed.then_some(timeouts.idle)
     }
 }
 
@@ -121,9 +143,7 @@ struct TrackedTunnel {
     tunnel: Weak<Tunnel>,
     activity: u32,
     idle_since: Instant,
-    removal: Removal,
-    /// Only for an upgraded request. A failing check ends no plain connection.
-    server: Option<ServerWatch>,
+    server: ServerWatch,
 }
 
 impl Tunnels {
@@ -131,16 +151,17 @@ impl Tunnels {
     pub(crate) fn add(
         &self,
         upstream: &Arc<WorkerUpstream>,
-        instance: &Endpoint,
-        server: Option<ServerWatch>,
+        server: ServerWatch,
         state: &Arc<ConnectionState>,
     ) -> Arc<Tunnel> {
+        let instance = server.endpoint();
         let tunnel = Arc::new(Tunnel {
             upstream: Arc::clone(upstream),
             instance_id: instance.id().into(),
             instance_address: instance.authority().into(),
             state: Arc::clone(state),
-            is_half_closed: AtomicBool::new(false),
+            has_client_ended: AtomicBool::new(false),
+            has_instance_ended: AtomicBool::new(false),
             close_reason: OnceLock::new(),
         });
 
@@ -148,15 +169,14 @@ impl Tunnels {
             tunnel: Arc::downgrade(&tunnel),
             activity: 0,
             idle_since: Instant::now(),
-            removal: Removal::of(instance),
             server,
         };
         self.0.lock().push(tracked);
         tunnel
     }
 
-    /// Closes the tunnels that have been idle for too long, whose instance has been out of their
-    /// upstream or in maintenance for `removed_grace`, or that are quiet at a port that is `closed`.
+    /// Closes the tunnels that have been idle for too long, that have outlived their use, or that
+    /// are quiet at a port that is `closed`.
     /// Stops tracking those, and the tunnels that have ended by themselves. The worker calls this
     /// once a second, so that tunnels need no timers.
     pub(crate) fn sweep(&self, closed: &ClosedPorts) {
@@ -179,24 +199,21 @@ impl Tunnels {
             if tracked.activity != tunnel.state.activity() {
                 tracked.activity = tunnel.state.activity();
                 tracked.idle_since = now;
-                if let Some(server) = &mut tracked.server {
-                    server.moved();
-                }
+            }
+            if tunnel.state.tunnel.take_heard() {
+                tracked.server.heard();
             }
 
-            let reason = if tracked
-                .removal
-                .is_due(targets.as_deref(), timeouts.removed_grace)
-            {
-                CloseReason::Removed(timeouts.removed_grace)
-            } else if tracked.server.as_mut().is_some_and(ServerWatch::is_dead) {
-                CloseReason::Dead
+            let is_quiet =
+                now - tracked.idle_since >= QUIET_AFTER && tunnel.state.tunnel.is_at_rest();
+            let grace = Some(timeouts.removed_grace);
+            let reason = if let Some(ending) = tracked.server.look(targets.as_deref(), grace) {
+                CloseReason::Outlived(ending)
             } else if let Some(idle_max) = tunnel.idle_max(timeouts)
                 && now - tracked.idle_since >= idle_max
             {
                 CloseReason::Idle(idle_max)
-            } else if now - tracked.idle_since >= QUIET_AFTER
-                && tunnel.state.tunnel.is_at_rest()
+            } else if (is_quiet || tunnel.is_orphaned(closed))
                 && closed.of(&tunnel.upstream.shared).closed.is_cancelled()
             {
                 CloseReason::IdleAtStop

@@ -66,8 +66,9 @@ impl Front {
 pub(super) struct Options<'a> {
     /// The name that is called, if it is not just the service.
     pub(super) name: Option<&'a str>,
-    /// Whether a front for connections keeps one open, until the moment its instance leaves.
+    /// Whether a front for connections keeps one open.
     pub(super) pooled: bool,
+    pub(super) removed_grace: Option<Duration>,
     pub(super) tag: Option<&'static str>,
     pub(super) zone: Option<&'static str>,
     pub(super) hashing: bool,
@@ -83,11 +84,7 @@ impl Options<'_> {
     }
 
     fn removed_grace(&self) -> Duration {
-        if self.pooled {
-            Duration::ZERO
-        } else {
-            REMOVED_GRACE
-        }
+        self.removed_grace.unwrap_or(REMOVED_GRACE)
     }
 }
 

@@ -11,7 +11,7 @@ use super::front::{Caller, Front, Options};
 use super::{Cell, http_node, instance, row, row_at, until};
 
 /// Runs a row, and then the sidecar's cell again with gRPC.
-fn row_with_grpc(
+pub(super) fn row_with_grpc(
     feature: &str,
     case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync,
 ) {
@@ -105,6 +105,7 @@ fn another_datacenter_is_a_name_and_a_failover_target_that_connections_leave_aga
         let pooled = cell
             .caller(Options {
                 pooled: true,
+                removed_grace: Some(Duration::ZERO),
                 ..Options::default()
             })
             .await?;

@@ -34,6 +34,15 @@ pub(super) async fn healthy(name: &'static str, mesh: Option<Mesh>) -> u16 {
     .await
 }
 
+/// Serves as [`healthy`] does, at a given port and for ever.
+pub(super) async fn serve_at(port: u16, name: &'static str) {
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    loop {
+        let (stream, _) = listener.accept().await.unwrap();
+        tokio::spawn(serve(stream, name));
+    }
+}
+
 /// Starts an instance that resets each connection at its first byte. Returns its port and their
 /// number.
 pub(super) async fn broken() -> (u16, Arc<AtomicUsize>) {

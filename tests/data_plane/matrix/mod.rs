@@ -7,10 +7,12 @@ mod at_most_once;
 mod front;
 mod incidents;
 mod instance;
+mod restart;
 
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use callboard::internal::call::REMOVED_GRACE;
 use callboard_tests::node::Node;
 use callboard_tests::port::free_port;
 use callboard_tests::silent_host::SilentHost;
@@ -275,6 +277,7 @@ fn open_connections() {
                 .caller(Options {
                     name: Some(&name),
                     pooled: true,
+                    removed_grace: Some(Duration::ZERO),
                     ..Options::default()
                 })
                 .await?;
@@ -300,6 +303,62 @@ fn open_connections() {
             Ok(())
         },
     );
+}
+
+#[test]
+fn a_pool_follows_the_primary_with_default_settings() {
+    row("a pool follows the primary", async |cell| {
+        let service = cell.front.service();
+        let register = |name: &str, port: u16, tag: &str, ttl: &str| {
+            let instance = json!({
+                "ID": format!("{service}-{name}"),
+                "Name": service,
+                "Address": "127.0.0.1",
+                "Port": port,
+                "Tags": [tag],
+                "Check": {"TTL": ttl, "Status": "passing"},
+            });
+            cell.node.put_json("/v1/agent/service/register", &instance);
+        };
+        let a = instance::healthy("a", None).await;
+        let b = instance::healthy("b", None).await;
+        let stays = format!("{}s", LIMIT.as_secs() * 5);
+        register("a", a, "primary", &stays);
+        register("b", b, "replica", &stays);
+
+        let name = format!("primary.{service}.service.consul");
+        let options = Options {
+            name: Some(&name),
+            pooled: true,
+            ..Options::default()
+        };
+        let caller = cell.caller(options).await?;
+        let reaches = async |name: &str| {
+            let response = caller.call("POST", "/").await;
+            response.is_ok_and(|headers| headers["instance"] == name)
+        };
+        assert_eq!(caller.reached("POST", "/").await, "a");
+
+        // A switchover does not wait for the grace period.
+        register("b", b, "primary", &stays);
+        register("a", a, "replica", &stays);
+        let began = Instant::now();
+        until("the pool follows the tag", async || reaches("b").await).await;
+        assert!(began.elapsed() < REMOVED_GRACE / 2);
+
+        // The row of a lost host keeps its tag, and a call to it gets no response.
+        if !cell.front.sees_requests() {
+            let hanging = caller.call("POST", "/hang");
+            let failover = async {
+                register("b", b, "primary", "1s");
+                register("a", a, "primary", &stays);
+            };
+            let (hung, ()) = tokio::join!(biased; hanging, failover);
+            assert!(hung.is_err());
+            assert_eq!(caller.reached("POST", "/").await, "a");
+        }
+        Ok(())
+    });
 }
 
 #[test]

@@ -53,8 +53,8 @@ async fn visit(pool: &Pool<Primary>) -> Result<u64, Error> {
 async fn main() -> Result<(), Error> {
     let primary =
         Client::from_env()?.balancer("primary.redis.service.consul", Policy::default())?;
-    // A replica is of no use for writes, so its connections end without a grace period.
-    let connector = Connector::new(primary).removed_grace(Duration::ZERO);
+    // Its connections end when another instance becomes the primary.
+    let connector = Connector::new(primary);
     let pool = Pool::builder(Primary(connector)).build()?;
 
     loop {

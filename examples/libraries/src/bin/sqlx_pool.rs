@@ -48,7 +48,7 @@ async fn query(pool: PgPool) {
 async fn main() -> Result<(), Box<dyn Error>> {
     let primary =
         Client::from_env()?.balancer("primary.postgres.service.consul", Policy::default())?;
-    let primary = Connector::new(primary).removed_grace(Duration::ZERO);
+    let primary = Connector::new(primary);
 
     // Only this user can reach the socket. PostgreSQL's clients derive its name from the port.
     let directory = tempfile::Builder::new()

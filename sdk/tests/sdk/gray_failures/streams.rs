@@ -131,9 +131,12 @@ async fn ends(
 fn a_silent_stream_ends_when_the_registry_has_no_sign_of_life() {
     for front in [Front::Http, Front::Tonic, Front::Reqwest] {
         run(|| async move {
-            for output in [EXPIRED, "HTTP GET http://a/health: timed out after 2s"] {
-                assert!(ends(front, SUBSCRIBE, output, true, 11).await, "{front:?}");
-                assert!(!ends(front, SUBSCRIBE, output, true, 7).await, "{front:?}");
+            // An instance whose checks time out may only be busy.
+            let timed_out = "HTTP GET http://a/health: timed out after 2s";
+            for (output, patience) in [(EXPIRED, 5), (timed_out, 30)] {
+                let ends_within = |seconds| ends(front, SUBSCRIBE, output, true, seconds);
+                assert!(ends_within(patience + 3).await, "{front:?} {output}");
+                assert!(!ends_within(patience - 1).await, "{front:?} {output}");
             }
         });
     }
