@@ -34,6 +34,7 @@ mod to_json;
 mod trusted_edge;
 mod upstream;
 mod upstream_layer;
+mod upstream_listen;
 mod value;
 
 pub(crate) use acme::AcmeConfig;

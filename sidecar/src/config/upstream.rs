@@ -10,10 +10,10 @@ use serde::{Serialize, Serializer};
 
 use super::address::ListenAddress;
 use super::calls::CallConfig;
-use super::fixed_name::UpstreamListen;
 use super::policy::Policy;
 use super::selection::Selection;
 use super::shown;
+use super::upstream_listen::UpstreamListen;
 use super::value::{InvalidTime, Time};
 
 /// A service with a local port of its own.

@@ -6,11 +6,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::calls::{CallConfig, CallsLayer};
-use super::fixed_name::UpstreamListen;
 use super::policy::Policy;
 use super::selection::Selection;
 use super::table::Setting as _;
 use super::upstream::{Protocol, UpstreamConfig, UpstreamTls};
+use super::upstream_listen::UpstreamListen;
 use super::value::{Parsed, TextOrTable};
 use crate::error::Error;
 

@@ -78,7 +78,8 @@ fn update(path: &Path, names: &Names<'_>, mark: &str) -> Result<(), HostsFileErr
 }
 
 fn is_mounted(path: &Path) -> io::Result<bool> {
-    let (own, system) = (fs::metadata(path)?, fs::metadata(SYSTEM_FILE)?);
+    let own = fs::metadata(path)?;
+    let system = fs::metadata(SYSTEM_FILE)?;
     Ok((own.dev(), own.ino()) == (system.dev(), system.ino()))
 }
 

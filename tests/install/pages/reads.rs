@@ -7,6 +7,7 @@ const READS: &[&str] = &[
     "docker compose logs ",
     "grep ",
     "promtool ",
+    "sudo journalctl ",
     "callboard doctor",
     "callboard kv get ",
     "callboard members",

@@ -205,14 +205,13 @@ async fn a_timeout_that_a_grpc_server_reports_is_not_one_of_its_check() {
 
 /// Returns a server of axum and one of tonic, each with its address.
 async fn both_servers() -> [(Serve, SocketAddr); 2] {
-    let (first, second) = (listener().await, listener().await);
-    let addresses = (first.local_addr().unwrap(), second.local_addr().unwrap());
+    let first = listener().await;
+    let second = listener().await;
+    let axum = first.local_addr().unwrap();
+    let tonic = second.local_addr().unwrap();
     [
-        (callboard::axum::serve(first, Router::new()), addresses.0),
-        (
-            callboard::tonic::serve(second, Routes::default()),
-            addresses.1,
-        ),
+        (callboard::axum::serve(first, Router::new()), axum),
+        (callboard::tonic::serve(second, Routes::default()), tonic),
     ]
 }
 
