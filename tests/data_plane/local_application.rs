@@ -83,6 +83,28 @@ fn an_application_on_another_port_is_checked_there() {
 }
 
 #[test]
+fn a_check_with_a_url_asks_there_and_the_port_must_listen_too() {
+    let node = Node::dev();
+    let application = Backend::start("web");
+    let manager = Backend::start("manager");
+    let flags = format!(
+        "--service web --port {} --check-interval 100ms --check-http http://{}/health",
+        application.address.port(),
+        manager.address
+    );
+    let _sidecar = Sidecar::start(&node, &flags.split(' ').collect::<Vec<_>>());
+    until_check(&node, "Status", "passing");
+
+    manager.set_status(503);
+    until_check(&node, "Output", "503");
+    manager.set_status(200);
+    until_check(&node, "Status", "passing");
+
+    drop(application);
+    until_check(&node, "Status", "critical");
+}
+
+#[test]
 fn an_application_passes_only_while_it_listens() {
     for more in [&[][..], &["--inbound", "auto"]] {
         let node = Node::dev();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use callboard_proto::name::ServiceName;
 use serde::{Deserialize, Deserializer};
 
+use super::check_target::{self, is_path};
 use super::settings::ServiceConfig;
 use super::table::table;
 use super::value::{NumberOrText, Time, schema_as};
@@ -103,31 +104,32 @@ table! {
         )]
         pub(crate) weight: Option<u16>,
 
-        /// Path of the application that must respond with a 2xx status, such as `/health`.
+        /// Path of the application that must respond with a 2xx status, such as `/health`, or a URL
+        /// with another port, such as `http://127.0.0.1:8008/health`.
         #[arg(
-            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_CHECK_HTTP",
+            long, value_name = "PATH|URL", env = "CALLBOARD_SIDECAR_CHECK_HTTP",
             help_heading = "Local application",
-            help = "Path of the application that must respond with a 2xx status, such as /health"
+            help = "Path of the application that must respond with a 2xx status, such as \
+                /health, or a URL with another port"
         )]
         pub(crate) check_http: Option<String>,
 
-        /// Path of the application that `/live?application` probes. Default: `check_http`; without
-        /// it, the port must accept a connection.
+        /// Path or URL that `/live?application` probes. Default: `check_http`; without it, the port
+        /// must accept a connection.
         #[arg(
-            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_LIVE_HTTP",
+            long, value_name = "PATH|URL", env = "CALLBOARD_SIDECAR_LIVE_HTTP",
             help_heading = "Local application",
-            help = "Path of the application that /live?application probes [default: that of \
-                --check-http]"
+            help = "Path or URL that /live?application probes [default: that of --check-http]"
         )]
         pub(crate) live_http: Option<String>,
 
-        /// Whether the port must accept connections. Default: true without `check_http`. Set it to
-        /// false for a port of UDP.
+        /// Whether the port must accept connections. Default: true, unless `check_http` is a path.
+        /// Set it to false for a port of UDP.
         #[arg(
             long, value_name = "BOOLEAN", num_args = 0..=1, require_equals = true,
             default_missing_value = "true", help_heading = "Local application",
             help = "Require the application's port to accept connections; false for a port of \
-                UDP [default: true without --check-http]"
+                UDP [default: true, unless --check-http is a path]"
         )]
         pub(crate) check_tcp: Option<bool>,
 
@@ -300,16 +302,12 @@ impl ServiceLayer {
     /// Validates the settings of an instance, and fills in their defaults. `port` is 0 if the
     /// sidecar chooses it.
     fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
-        for (key, path) in [
+        for (key, target) in [
             ("check_http", &self.check_http),
             ("live_http", &self.live_http),
         ] {
-            if let Some(path) = path
-                && !path.starts_with('/')
-            {
-                return Err(Error::usage(format!(
-                    "{key} must be a path such as /health, not {path:?}"
-                )));
+            if let Some(target) = target {
+                check_target::validate(key, target)?;
             }
         }
         let ttl = self.ttl.map_or(DEFAULT_TTL, Time::duration);
@@ -339,7 +337,8 @@ impl ServiceLayer {
         }
 
         // Without a check, an application that has died, or is still starting, would get calls.
-        let needs_check = self.check_http.is_none();
+        // A URL may be that of another process, which outlives the application.
+        let needs_check = !self.check_http.as_deref().is_some_and(is_path);
         Ok(ServiceConfig {
             name,
             port,

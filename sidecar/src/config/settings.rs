@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::address::ListenAddress;
 use super::calls::{CallConfig, EjectionConfig};
+use super::check_target::is_path;
 use super::edge::EdgeConfig;
 use super::log::LogConfig;
 use super::policy::Policy;
@@ -247,9 +248,9 @@ pub struct ServiceConfig {
     pub meta: BTreeMap<String, String>,
     /// The share of the calls; by default 1.
     pub weight: Option<u16>,
-    /// A path that must respond with a 2xx status.
+    /// A path or a URL that must respond with a 2xx status.
     pub check_http: Option<String>,
-    /// The path that `/live?application` probes instead.
+    /// The path or URL that `/live?application` probes instead.
     pub live_http: Option<String>,
     /// Whether the port must accept connections.
     pub check_tcp: bool,
@@ -266,6 +267,13 @@ pub struct ServiceConfig {
     pub node: Option<String>,
     /// That node's address.
     pub node_address: Option<String>,
+}
+
+impl ServiceConfig {
+    /// Returns the path of the health check, if that is one of the application's own port.
+    pub(crate) fn health_path(&self) -> Option<&str> {
+        self.check_http.as_deref().filter(|target| is_path(target))
+    }
 }
 
 /// A local application that only calls, such as a queue worker. It is not registered.

@@ -32,11 +32,18 @@ pub(super) fn all(
     leaving: &CancellationToken,
 ) -> Vec<InProcessCheck> {
     let mut probes = Vec::new();
-    if let Some(path) = &config.check_http {
-        probes.push((format!("http {}", conceal::url(path)), Some(path.clone())));
+    if let Some(target) = &config.check_http {
+        probes.push((
+            format!("http {}", conceal::url(target)),
+            Some(target.clone()),
+        ));
     }
     if config.check_tcp {
         probes.push((format!("tcp {}", application.current()), None));
+    }
+    // The first check looks for the application at its registered address, which a URL cannot.
+    if config.health_path().is_none() {
+        probes.reverse();
     }
 
     // With its check turned off, an instance passes while its sidecar lives and it is in reach.
@@ -52,8 +59,8 @@ pub(super) fn all(
 
     // One verdict on the address is enough, so only the first check gives it.
     let mut reach = Some(Arc::clone(reach));
-    let checks = probes.into_iter().map(|(name, path)| {
-        let probe = ApplicationProbe::new(Arc::clone(application), path, config.check_timeout);
+    let checks = probes.into_iter().map(|(name, target)| {
+        let probe = ApplicationProbe::new(Arc::clone(application), target, config.check_timeout);
         let check = Check::new(name, Some(probe), reach.take());
         check
             .schedule(config, leaving.clone())

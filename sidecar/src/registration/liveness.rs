@@ -26,8 +26,8 @@ impl Liveness {
         };
         let port = chosen_port.unwrap_or(service.port);
         let application = Arc::new(ApplicationAddress::new(config, port));
-        let path = service.live_http.as_ref().or(service.check_http.as_ref());
-        let probe = ApplicationProbe::new(application, path.cloned(), TIMEOUT);
+        let target = service.live_http.as_ref().or(service.check_http.as_ref());
+        let probe = ApplicationProbe::new(application, target.cloned(), TIMEOUT);
         Liveness(Some(Arc::new(probe)))
     }
 

@@ -15,7 +15,7 @@ use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::net::TcpStream;
 
-use crate::config::{Config, ListenAddress};
+use crate::config::{Config, ListenAddress, is_path};
 
 /// The maximum length of a check's output, in bytes.
 const OUTPUT_MAX: usize = 4_096;
@@ -89,10 +89,10 @@ impl ApplicationAddress {
     }
 }
 
-/// A request for a path, or else a connection.
+/// A request for a path or a URL, or else a connection.
 pub(super) struct ApplicationProbe {
     application: Arc<ApplicationAddress>,
-    path: Option<String>,
+    target: Option<String>,
     timeout: Duration,
     context: Context,
 }
@@ -100,16 +100,18 @@ pub(super) struct ApplicationProbe {
 impl ApplicationProbe {
     pub(super) fn new(
         application: Arc<ApplicationAddress>,
-        path: Option<String>,
+        target: Option<String>,
         timeout: Duration,
     ) -> Self {
         let context = match application.current() {
-            ListenAddress::Tcp(_) => Context::new(),
-            ListenAddress::Unix(path) => Context::new().unix_socket(path),
+            ListenAddress::Unix(path) if target.as_deref().is_none_or(is_path) => {
+                Context::new().unix_socket(path)
+            }
+            ListenAddress::Unix(_) | ListenAddress::Tcp(_) => Context::new(),
         };
         ApplicationProbe {
             application,
-            path,
+            target,
             timeout,
             context,
         }
@@ -117,7 +119,10 @@ impl ApplicationProbe {
 
     pub(super) async fn run(&self) -> Finding {
         let finding = self.run_at_current().await;
-        if finding.condition.cause == Cause::NotListening && self.application.search().await {
+        if finding.condition.cause == Cause::NotListening
+            && self.follows_application()
+            && self.application.search().await
+        {
             return self.run_at_current().await;
         }
         finding
@@ -125,7 +130,12 @@ impl ApplicationProbe {
 
     /// Returns whether the probe lacks the address at which callers connect to the application.
     pub(super) fn lacks_registered_address(&self) -> bool {
-        self.application.registered.get().is_none()
+        self.follows_application() && self.application.registered.get().is_none()
+    }
+
+    /// A URL has an address of its own, which says nothing about that of the application.
+    fn follows_application(&self) -> bool {
+        self.target.as_deref().is_none_or(is_path)
     }
 
     /// Makes later runs look for the application at that address too.
@@ -136,8 +146,8 @@ impl ApplicationProbe {
     async fn run_at_current(&self) -> Finding {
         let address = self.application.current();
         let definition = CheckDefinition {
-            probe: match &self.path {
-                Some(path) => http_probe(address, path),
+            probe: match &self.target {
+                Some(target) => http_probe(url_of(target, address)),
                 None => tcp_probe(address),
             },
             interval: self.timeout,
@@ -153,14 +163,18 @@ impl ApplicationProbe {
     }
 }
 
-fn http_probe(application: &ListenAddress, path: &str) -> Probe {
-    // A URL needs a host even if the check connects to a Unix socket.
-    let host = match application {
-        ListenAddress::Tcp(address) => address.to_string(),
-        ListenAddress::Unix(_) => "localhost".to_owned(),
-    };
+fn url_of(target: &str, application: &ListenAddress) -> String {
+    match application {
+        _ if !is_path(target) => target.to_owned(),
+        ListenAddress::Tcp(address) => format!("http://{address}{target}"),
+        // A URL needs a host even if the check connects to a Unix socket.
+        ListenAddress::Unix(_) => format!("http://localhost{target}"),
+    }
+}
+
+fn http_probe(url: String) -> Probe {
     Probe::Http(HttpProbe {
-        url: format!("http://{host}{path}").into(),
+        url: url.into(),
         method: "GET".into(),
         header: Vec::new(),
         body: "".into(),

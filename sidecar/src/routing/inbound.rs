@@ -64,7 +64,7 @@ pub(crate) fn rate_limiter(
         return Ok(None);
     };
     let limiter = client.rate_limiter(&callboard::Service::new(&service.name))?;
-    Ok(Some(match &service.check_http {
+    Ok(Some(match service.health_path() {
         Some(path) => limiter.health_path(path),
         None => limiter,
     }))

@@ -257,9 +257,9 @@ impl Directory {
         let upstream = self.single(label, endpoint, declarations, settings, timeouts)?;
 
         // Health checks and requests for exposed paths are no calls.
-        let probed = service.check_http.iter().chain(&inbound.expose);
-        let served =
-            client.map(|client| client.served_log(&service.name, probed.map(String::as_str)));
+        let exposed = inbound.expose.iter().map(String::as_str);
+        let probed = exposed.chain(service.health_path());
+        let served = client.map(|client| client.served_log(&service.name, probed));
 
         let upstream = Arc::new(upstream.into_application(served));
         // Kept for the admin port, and for the drain, which waits for its requests.
