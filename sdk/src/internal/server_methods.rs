@@ -35,6 +35,10 @@ pub trait InProcessCheckExt {
     ) -> Self
     where
         R: Future<Output = Finding> + Send + 'static;
+
+    /// Makes the check decide a tag instead of the status.
+    #[must_use]
+    fn deciding_tag(self, tag: &str) -> Self;
 }
 
 impl InProcessCheckExt for InProcessCheck {
@@ -47,6 +51,10 @@ impl InProcessCheckExt for InProcessCheck {
         R: Future<Output = Finding> + Send + 'static,
     {
         Self::with_cause(name, interval, run)
+    }
+
+    fn deciding_tag(self, tag: &str) -> Self {
+        self.deciding_tag(tag)
     }
 }
 

@@ -93,6 +93,17 @@ impl DesiredAttributes {
         })
     }
 
+    /// Adds or removes one tag.
+    pub(super) fn set_tag(&self, tag: &str, is_wanted: bool) -> Result<(), Error> {
+        self.change("tags", |Attributes { tags, .. }| {
+            if !is_wanted {
+                tags.retain(|other| other != tag);
+            } else if !tags.iter().any(|other| other == tag) {
+                tags.push(tag.to_owned());
+            }
+        })
+    }
+
     fn check(&self, old: &Attributes, new: &Attributes) -> Result<(), InvalidChange> {
         if new.meta.get(OWNER_META) != old.meta.get(OWNER_META) {
             return Err(InvalidChange::Owner);

@@ -38,6 +38,8 @@ pub struct InProcessCheck {
     interval: Duration,
     timeout: Duration,
     initial_status: CheckStatus,
+    /// The tag that its results decide, instead of the status of the instance.
+    pub(super) tag: Option<String>,
     kind: Kind,
 }
 
@@ -112,6 +114,7 @@ impl InProcessCheck {
             interval: interval.max(Duration::from_millis(10)),
             timeout: TIMEOUT,
             initial_status: CheckStatus::Critical,
+            tag: None,
             kind: Kind::Function(Arc::new(move || Box::pin(run()))),
         }
     }
@@ -153,6 +156,7 @@ impl InProcessCheck {
             interval: definition.interval,
             timeout: crate::check::timeout(&definition),
             initial_status: CheckStatus::Critical,
+            tag: None,
             kind: Kind::Defined(Box::new(definition), context),
         })
     }
@@ -168,6 +172,13 @@ impl InProcessCheck {
     /// another one, whose check passed.
     pub fn initially(mut self, status: CheckStatus) -> Self {
         self.initial_status = status;
+        self
+    }
+
+    /// Makes the check decide a tag instead of the status: the instance has it while the check
+    /// passes. Until the first result, the tags of the service hold.
+    pub(crate) fn deciding_tag(mut self, tag: &str) -> Self {
+        self.tag = Some(tag.to_owned());
         self
     }
 

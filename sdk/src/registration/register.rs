@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::CheckStatus;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -88,11 +89,17 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     let identity = Identity::new(&mut service, context.node.is_some());
     let own_row = identity.own_row(&service);
 
-    let checks = std::mem::take(&mut service.probes);
+    let (checks, tag_checks): (Vec<_>, Vec<_>) = std::mem::take(&mut service.probes)
+        .into_iter()
+        .partition(|check| check.tag.is_none());
     let state = Arc::new(SharedState::new(&service, &checks));
     let end = context.shutdown.child_token();
     for (position, check) in checks.into_iter().enumerate() {
         let run = run_check(check, position, state.clone());
+        context.tasks.spawn_until(&end, run);
+    }
+    for check in tag_checks {
+        let run = run_tag_check(check, state.clone());
         context.tasks.spawn_until(&end, run);
     }
 
@@ -130,5 +137,17 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
 async fn run_check(check: InProcessCheck, position: usize, state: Arc<SharedState>) {
     check
         .run(|finding| state.set_check(position, finding))
+        .await;
+}
+
+async fn run_tag_check(mut check: InProcessCheck, state: Arc<SharedState>) {
+    let Some(tag) = check.tag.take() else { return };
+    check
+        .run(|finding| {
+            let is_confirmed = finding.status == CheckStatus::Passing;
+            if let Err(error) = state.attributes.set_tag(&tag, is_confirmed) {
+                tracing::warn!(tag, %error, "could not change the tag of a check");
+            }
+        })
         .await;
 }

@@ -83,6 +83,22 @@ table! {
         )]
         pub(crate) tags: Vec<String>,
 
+        /// Tags that the instance has only while a path or URL responds with a 2xx status, such as
+        /// `{ primary = "http://127.0.0.1:8008/primary" }`.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(crate) tag_checks: BTreeMap<String, String>,
+
+        #[serde(skip)]
+        #[arg(
+            id = "tag-check", long = "tag-check", value_name = "TAG=PATH|URL",
+            env = "CALLBOARD_SIDECAR_TAG_CHECKS", value_delimiter = ',',
+            help_heading = "Local application",
+            help = "Tag that is set only while a path or URL responds with a 2xx status, such as \
+                primary=http://127.0.0.1:8008/primary; repeatable"
+        )]
+        tag_check_flags: Vec<String>,
+
         /// Free key-value pairs.
         #[serde(default)]
         #[arg(skip)]
@@ -262,13 +278,25 @@ impl ServiceLayer {
             };
             self.meta.insert(key.to_owned(), value.to_owned());
         }
+
+        for pair in self.tag_check_flags.drain(..) {
+            let Some((tag, target)) = pair.split_once('=') else {
+                return Err(Error::usage("--tag-check: expected TAG=PATH or TAG=URL"));
+            };
+            if self.tag_checks.contains_key(tag) {
+                return Err(Error::usage(format!("--tag-check {tag:?} is given twice")));
+            }
+            self.tag_checks.insert(tag.to_owned(), target.to_owned());
+        }
         Ok(())
     }
 
     /// Validates the `service` table, and fills in its defaults.
     pub(super) fn finish(mut self) -> Result<Role, Error> {
-        let has_check =
-            self.check_http.is_some() || self.live_http.is_some() || self.check_tcp.is_some();
+        let has_check = self.check_http.is_some()
+            || self.live_http.is_some()
+            || self.check_tcp.is_some()
+            || !self.tag_checks.is_empty();
         let Some(name) = self.name.take() else {
             if self.port.is_some() || has_check {
                 return Err(Error::usage(
@@ -310,6 +338,7 @@ impl ServiceLayer {
                 check_target::validate(key, target)?;
             }
         }
+        self.validate_tag_checks()?;
         let ttl = self.ttl.map_or(DEFAULT_TTL, Time::duration);
         if ttl < Duration::from_secs(1) {
             return Err(Error::usage("ttl must be at least 1s"));
@@ -346,6 +375,7 @@ impl ServiceLayer {
             address: self.address,
             published_port: self.published_port.map(NonZeroU16::get),
             tags: self.tags,
+            tag_checks: self.tag_checks,
             meta,
             weight: self.weight,
             check_http: self.check_http,
@@ -359,6 +389,22 @@ impl ServiceLayer {
             node: self.node,
             node_address: self.node_address,
         })
+    }
+
+    fn validate_tag_checks(&self) -> Result<(), Error> {
+        for (tag, target) in &self.tag_checks {
+            if tag.trim().is_empty() {
+                return Err(Error::usage("tag_checks: a tag must not be empty"));
+            }
+            // Callers select a tag in any case.
+            if self.tags.iter().any(|it| it.eq_ignore_ascii_case(tag)) {
+                return Err(Error::usage(format!(
+                    "the tag {tag:?} has a check, so it must not be in tags too"
+                )));
+            }
+            check_target::validate(&format!("tag_checks.{tag}"), target)?;
+        }
+        Ok(())
     }
 }
 

@@ -244,6 +244,8 @@ pub struct ServiceConfig {
     pub published_port: Option<u16>,
     /// Tags.
     pub tags: Vec<String>,
+    /// Further tags, each with the path or URL that must confirm it.
+    pub tag_checks: BTreeMap<String, String>,
     /// Free key-value pairs.
     pub meta: BTreeMap<String, String>,
     /// The share of the calls; by default 1.

@@ -18,7 +18,7 @@ use crate::config::ServiceConfig;
 
 /// The time that a run gets beyond the timeout of its probe. Each step enforces its own limit, so
 /// this only covers one that never returns.
-const SPARE_TIME: Duration = Duration::from_secs(10);
+pub(super) const SPARE_TIME: Duration = Duration::from_secs(10);
 /// How long an application may take to listen before the log warns.
 const START_PATIENCE: Duration = Duration::from_secs(10);
 

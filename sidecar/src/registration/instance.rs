@@ -23,6 +23,7 @@ use super::open_port::OwnPort;
 use super::probe::ApplicationAddress;
 use super::publisher::Publisher;
 use super::reach::{Front, Reach};
+use super::tag_checks;
 use crate::config::{Config, InboundConfig, Protocol, ServiceConfig};
 use crate::error::Error;
 use crate::listeners::auto_port::AutoPort;
@@ -145,6 +146,7 @@ impl Registration {
         ) {
             definition = definition.probe(check);
         }
+        let definition = tag_checks::add_to(definition, &service_config, &application).await;
 
         // The definition asks for registration in the background, so this does not wait for the
         // registry's confirmation.

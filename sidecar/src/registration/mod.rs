@@ -2,7 +2,7 @@
 //!
 //! `instance` registers and deregisters it. `checks` runs its health checks on this host, and
 //! `reach` adds whether callers can connect at the address that the catalog gives them.
-//! `publisher` opens the inbound port there.
+//! `publisher` opens the inbound port there. `tag_checks` decide its role.
 //! `open_port` finds a way around the mesh. `liveness` runs the `probe` of a check for a kubelet.
 
 mod checks;
@@ -12,6 +12,7 @@ mod open_port;
 mod probe;
 mod publisher;
 mod reach;
+mod tag_checks;
 
 pub(crate) use instance::{
     ApplicationReadiness, InboundPorts, InheritedRegistration, Registration,

@@ -94,6 +94,7 @@ pub(super) struct ApplicationProbe {
     application: Arc<ApplicationAddress>,
     target: Option<String>,
     timeout: Duration,
+    follows_redirects: bool,
     context: Context,
 }
 
@@ -113,7 +114,16 @@ impl ApplicationProbe {
             application,
             target,
             timeout,
+            follows_redirects: true,
             context,
+        }
+    }
+
+    /// Makes a redirect a failure.
+    pub(super) fn without_redirects(self) -> Self {
+        ApplicationProbe {
+            follows_redirects: false,
+            ..self
         }
     }
 
@@ -147,7 +157,7 @@ impl ApplicationProbe {
         let address = self.application.current();
         let definition = CheckDefinition {
             probe: match &self.target {
-                Some(target) => http_probe(url_of(target, address)),
+                Some(target) => http_probe(url_of(target, address), self.follows_redirects),
                 None => tcp_probe(address),
             },
             interval: self.timeout,
@@ -172,13 +182,13 @@ fn url_of(target: &str, application: &ListenAddress) -> String {
     }
 }
 
-fn http_probe(url: String) -> Probe {
+fn http_probe(url: String, follow_redirects: bool) -> Probe {
     Probe::Http(HttpProbe {
         url: url.into(),
         method: "GET".into(),
         header: Vec::new(),
         body: "".into(),
-        follow_redirects: true,
+        follow_redirects,
         tls: Tls::default(),
     })
 }

@@ -8,3 +8,4 @@ mod reload;
 mod rules;
 mod selection;
 pub(crate) mod stage;
+mod tag_checks;
