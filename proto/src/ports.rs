@@ -6,6 +6,11 @@
 /// The metadata key of the named ports. Its value has the form `http=8080,grpc=9090`.
 pub const PORTS_META: &str = "callboard-ports";
 
+/// The metadata key of the named ports at which a sidecar accepts calls, each with its protocol:
+/// `admin=http,replication=tcp`. They need mutual TLS if the default port does. The protocol `auto`
+/// is that of the instance.
+pub const INBOUND_PORTS_META: &str = "callboard-inbound-ports";
+
 const INFIX: &str = ".service.";
 const SUFFIX: &str = ".port.consul";
 
@@ -44,6 +49,14 @@ pub fn find(listed: &str, name: &str) -> Option<u16> {
     parse(listed)
         .find(|(listed, _)| listed.eq_ignore_ascii_case(name))
         .map(|(_, port)| port)
+}
+
+/// Returns the protocol of a port in a value of [`INBOUND_PORTS_META`].
+#[must_use]
+pub fn inbound_protocol<'a>(listed: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = listed.split(',').filter_map(|pair| pair.split_once('='));
+    let (_, protocol) = pairs.find(|(listed, _)| listed.eq_ignore_ascii_case(name))?;
+    Some(protocol)
 }
 
 /// Checks the name of a port.

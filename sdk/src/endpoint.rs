@@ -29,6 +29,8 @@ mod weight;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use callboard_proto::ports;
+
 pub(crate) use call_log::{CallLog, CallRecord, DeferredCall, EndedCall, PendingCall, Period};
 pub(crate) use clients::ClientId;
 pub use clock::Clock;
@@ -195,7 +197,7 @@ impl Endpoint {
     /// Returns the number of a named port of the instance.
     #[must_use]
     pub fn named_port(&self, name: &str) -> Option<u16> {
-        callboard_proto::ports::find(self.meta.get(callboard_proto::ports::PORTS_META)?, name)
+        ports::find(self.meta.get(ports::PORTS_META)?, name)
     }
 
     /// Returns the same instance at a named port, if it has one.
@@ -206,12 +208,19 @@ impl Endpoint {
             return None;
         }
 
-        // The registration promises mutual TLS for the instance's main port only.
-        let mesh_service = if port == self.port {
+        // The registration promises mutual TLS for the default port, and for those of a sidecar.
+        let of_sidecar = self.meta.get(ports::INBOUND_PORTS_META);
+        let protocol = of_sidecar.and_then(|listed| ports::inbound_protocol(listed, name));
+        let mesh_service = if port == self.port || protocol.is_some() {
             self.mesh_service.clone()
         } else {
             None
         };
+
+        let mut instance = self.clone();
+        if let Some(protocol) = protocol.filter(|protocol| *protocol != "auto") {
+            instance.meta.insert("protocol".into(), protocol.into());
+        }
 
         let Self {
             authority, socket, ..
@@ -221,7 +230,7 @@ impl Endpoint {
             port,
             socket,
             mesh_service,
-            ..self.clone()
+            ..instance
         })
     }
 

@@ -7,6 +7,7 @@ use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
 use super::edge::EdgeConfig;
+use super::named_port;
 use super::route::{RouteConfig, RouteMatch};
 use super::selection::InvalidFilter;
 use super::service::missing_port;
@@ -21,8 +22,6 @@ enum InvalidUpstream {
     Empty(&'static str),
     #[error("{0}")]
     PortName(String),
-    #[error("port cannot be combined with mesh, because a proxy leads to one port")]
-    PortInMesh,
     #[error("tls cannot be combined with mesh, which has certificates of its own")]
     TlsInMesh,
     #[error(transparent)]
@@ -43,6 +42,7 @@ struct InvalidKeepalive;
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
     check_ranges(config)?;
     check_roles(config)?;
+    named_port::check(config)?;
     check_proxy_protocol(config)?;
     check_timeouts(&config.timeouts)?;
     if let Some(outbound) = &config.outbound {
@@ -232,6 +232,7 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
     for (key, value) in [
         ("name", &upstream.name),
         ("tag", &selection.tag),
+        ("instance", &selection.instance),
         ("filter", &selection.filter),
         ("query", &selection.query),
     ] {
@@ -242,9 +243,6 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
 
     if let Some(port) = &selection.port {
         callboard_proto::ports::check_name(port).map_err(InvalidUpstream::PortName)?;
-        if upstream.calls.mesh == Some(true) {
-            return Err(InvalidUpstream::PortInMesh);
-        }
     }
 
     // The results are not kept: opening the upstream computes them again.
@@ -277,8 +275,9 @@ fn check_addresses(config: &Config) -> Result<(), Error> {
     if let Some(outbound) = &config.outbound {
         ports.push(("outbound".to_owned(), outbound.listen.clone()));
     }
-    if let Some(address) = config.inbound.as_ref().and_then(|it| it.listen.given()) {
-        ports.push(("inbound".to_owned(), address.into()));
+    for inbound in config.inbound.iter().chain(&config.further_inbounds()) {
+        let address = inbound.listen.given();
+        ports.extend(address.map(|address| (inbound.label("inbound"), address.into())));
     }
     if let Some(edge) = &config.edge {
         let named = [

@@ -176,11 +176,7 @@ mod tests {
                 Format::Json,
                 "upstreams[1]",
             ),
-            (
-                r#"{"upstreams": [7]}"#,
-                Format::Json,
-                "a table with a service",
-            ),
+            (r#"{"upstreams": [7]}"#, Format::Json, "or a table"),
         ] {
             let error = parse(text, format).unwrap_err();
             assert!(error.to_string().contains(key), "{error}");

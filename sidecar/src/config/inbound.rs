@@ -143,8 +143,11 @@ impl InboundLayer {
     /// Validates the `inbound` table, which configures the port in front of the local application,
     /// and fills in its defaults. Returns `None` if the application has no such port.
     pub(super) fn finish(self, role: &Role) -> Result<Option<InboundConfig>, Error> {
+        let has_port_protocol = matches!(role, Role::Instance(service)
+            if service.ports.iter().any(|named| named.protocol.is_some()));
         // `mesh` is not among these, because it also gives a certificate to a mere caller.
         let needs_port = self.listen.is_some()
+            || has_port_protocol
             || self.protocol.is_some()
             || self.requests_max.is_some()
             || !self.expose.is_empty();
@@ -194,6 +197,7 @@ impl InboundLayer {
         check_exposed_paths(&self.expose, protocol)?;
 
         Ok(Some(InboundConfig {
+            port_name: None,
             listen,
             protocol,
             requests_max: self.requests_max.unwrap_or(u32::MAX),

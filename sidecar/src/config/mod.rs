@@ -19,6 +19,7 @@ mod inbound;
 mod layer;
 mod load;
 mod log;
+mod named_port;
 mod pod;
 mod policy;
 mod redirect;

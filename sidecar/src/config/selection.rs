@@ -1,5 +1,5 @@
 //! Which instances an upstream calls: all of a service, or those of a tag, a filter or a prepared
-//! query.
+//! query, or a single one.
 
 use callboard::balance::EndpointFilter;
 use callboard::call::route::RuleError;
@@ -12,6 +12,8 @@ use serde::Serialize;
 pub(crate) struct Selection {
     /// A tag, in any case.
     pub(crate) tag: Option<String>,
+    /// The ID of the one instance to call, whatever its health.
+    pub(crate) instance: Option<String>,
     /// A filter expression on the rows of `/v1/health/service`.
     pub(crate) filter: Option<String>,
     /// The name or id of a prepared query, whose result replaces the instances of the service.
@@ -40,22 +42,31 @@ impl Selection {
         }
     }
 
-    /// Compiles the tag and the filter; none if neither is set.
+    /// Compiles the tag, the instance and the filter; none if none of them is set.
     pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, InvalidFilter> {
-        let name = match (&self.tag, &self.filter) {
-            (None, None) => return Ok(None),
-            (Some(tag), None) => format!("tag {tag}"),
-            (None, Some(filter)) => format!("filter {filter}"),
-            (Some(tag), Some(filter)) => format!("tag {tag}, filter {filter}"),
-        };
+        let conditions = [
+            ("tag", &self.tag),
+            ("instance", &self.instance),
+            ("filter", &self.filter),
+        ];
+        let named: Vec<String> = conditions
+            .into_iter()
+            .filter_map(|(key, value)| Some(format!("{key} {}", value.as_ref()?)))
+            .collect();
+        if named.is_empty() {
+            return Ok(None);
+        }
+        let name = named.join(", ");
 
         let subset = match &self.filter {
             Some(filter) => Some(compile_filter(service, filter)?),
             None => None,
         };
         let tag = self.tag.as_deref().map(EndpointFilter::tag);
+        let instance = self.instance.clone();
         Ok(Some(EndpointFilter::new(&name, move |endpoint| {
             tag.as_ref().is_none_or(|tag| tag.meets(endpoint))
+                && instance.as_ref().is_none_or(|id| id == endpoint.id())
                 && subset.as_ref().is_none_or(|subset| subset.holds(endpoint))
         })))
     }

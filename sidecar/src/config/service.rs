@@ -12,6 +12,7 @@ use callboard_proto::name::ServiceName;
 use serde::{Deserialize, Deserializer};
 
 use super::check_target::{self, is_path};
+use super::named_port::{self, NamedPort, NamedPortLayer};
 use super::settings::ServiceConfig;
 use super::table::table;
 use super::value::{NumberOrText, Time, schema_as};
@@ -47,6 +48,15 @@ table! {
                 in PORT and {port}"
         )]
         port_flag: Option<PortFlag>,
+
+        /// Named ports of the application: texts such as `admin=8008,protocol=http`, or tables.
+        #[serde(default)]
+        #[arg(
+            long = "named-port", value_name = "NAME=PORT", help_heading = "Local application",
+            help = "Further port of the application, which callers select by its name, such as \
+                admin=8008,protocol=http; repeatable"
+        )]
+        pub(crate) ports: Vec<NamedPortLayer>,
 
         /// Id of the instance. Default: generated.
         #[arg(
@@ -293,12 +303,13 @@ impl ServiceLayer {
 
     /// Validates the `service` table, and fills in its defaults.
     pub(super) fn finish(mut self) -> Result<Role, Error> {
+        let ports = named_port::finish(std::mem::take(&mut self.ports), &mut self.port)?;
         let has_check = self.check_http.is_some()
             || self.live_http.is_some()
             || self.check_tcp.is_some()
             || !self.tag_checks.is_empty();
         let Some(name) = self.name.take() else {
-            if self.port.is_some() || has_check {
+            if self.port.is_some() || !ports.is_empty() || has_check {
                 return Err(Error::usage(
                     "a port or a check is given, but no service name",
                 ));
@@ -308,6 +319,7 @@ impl ServiceLayer {
 
         // These settings describe an instance, so their user has forgotten the port.
         let describes_instance = has_check
+            || !ports.is_empty()
             || self.id.is_some()
             || self.published_port.is_some()
             || self.weight.is_some()
@@ -323,13 +335,18 @@ impl ServiceLayer {
             Some(Port::Number(port)) => port,
             Some(Port::Auto) => 0,
         };
-        self.into_instance(name, port)
+        self.into_instance(name, port, ports)
             .map(|instance| Role::Instance(Box::new(instance)))
     }
 
     /// Validates the settings of an instance, and fills in their defaults. `port` is 0 if the
     /// sidecar chooses it.
-    fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
+    fn into_instance(
+        self,
+        name: String,
+        port: u16,
+        ports: Vec<NamedPort>,
+    ) -> Result<ServiceConfig, Error> {
         for (key, target) in [
             ("check_http", &self.check_http),
             ("live_http", &self.live_http),
@@ -371,6 +388,7 @@ impl ServiceLayer {
         Ok(ServiceConfig {
             name,
             port,
+            ports,
             id: self.id,
             address: self.address,
             published_port: self.published_port.map(NonZeroU16::get),

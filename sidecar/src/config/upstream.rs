@@ -58,19 +58,23 @@ impl UpstreamConfig {
         }
     }
 
-    /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE[:PORT]`.
+    /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE[@INSTANCE][:PORT]`.
     pub(crate) fn label(&self) -> String {
-        let port = self
-            .selection
-            .port
-            .as_ref()
-            .map(|port| format!(":{port}"))
-            .unwrap_or_default();
-        match (&self.name, &self.selection.tag) {
-            (Some(name), _) => name.clone(),
-            (None, Some(tag)) => format!("{tag}.{}{port}", self.service),
-            (None, None) => format!("{}{port}", self.service),
+        if let Some(name) = &self.name {
+            return name.clone();
         }
+
+        let Selection {
+            tag,
+            instance,
+            port,
+            ..
+        } = &self.selection;
+        let tag = tag.as_ref().map(|tag| format!("{tag}."));
+        let instance = instance.as_ref().map(|id| format!("@{id}"));
+        let port = port.as_ref().map(|port| format!(":{port}"));
+        let parts = [tag, Some(self.service.clone()), instance, port];
+        parts.into_iter().flatten().collect()
     }
 
     /// Returns how the names of this upstream's environment variables begin: `USER_DB` for
@@ -198,7 +202,10 @@ impl FromStr for UpstreamConfig {
                 Some(("name", value)) => upstream.name = Some(value.to_owned()),
                 Some(("tag", value)) => set_once(&mut upstream.selection.tag, value)?,
                 Some(("filter", value)) => set_once(&mut upstream.selection.filter, value)?,
-                Some(("port", value)) => set_once(&mut upstream.selection.port, value)?,
+                Some(("instance", value)) => set_once(&mut upstream.selection.instance, value)?,
+                Some(("port" | "destination-port", value)) => {
+                    set_once(&mut upstream.selection.port, value)?;
+                }
                 Some(("query", value)) => set_once(&mut upstream.selection.query, value)?,
                 Some(("idle-timeout", value)) => upstream.calls.idle_timeout = Some(time(value)?),
                 Some(("keepalive", value)) => upstream.calls.keepalive = Some(time(value)?),
@@ -216,8 +223,8 @@ impl FromStr for UpstreamConfig {
                 _ => {
                     return Err(format!(
                         "unknown upstream setting {part:?}; expected protocol, policy, name, tag, \
-                         filter, query, port, tls, tls-ca, tls-name, idle-timeout, keepalive, \
-                         removed-grace or start-empty"
+                         instance, filter, query, port, tls, tls-ca, tls-name, idle-timeout, \
+                         keepalive, removed-grace or start-empty"
                     ));
                 }
             }

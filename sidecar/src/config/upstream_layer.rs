@@ -30,6 +30,9 @@ pub(crate) struct UpstreamLong {
     name: Option<String>,
     /// Tag that an instance must have. Default: any.
     tag: Option<String>,
+    /// Id of the one instance to call, such as a peer in a replicated database. It is called even
+    /// while its checks fail, and `/ready` does not wait for it. Default: any.
+    instance: Option<String>,
     /// Filter expression that an instance must match, such as `Service.Meta.version == "2"`.
     /// Default: none.
     filter: Option<String>,
@@ -37,6 +40,8 @@ pub(crate) struct UpstreamLong {
     query: Option<String>,
     /// Named port of the instances to call. Default: their default port.
     port: Option<String>,
+    /// Consul's name for `port`.
+    destination_port: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     /// Default: a free port on loopback, which `run` passes to the application.
     listen: Option<Listen>,
@@ -102,6 +107,12 @@ impl UpstreamLong {
             )));
         };
 
+        if self.port.is_some() && self.destination_port.is_some() {
+            return Err(Error::usage(format!(
+                "upstream {service}: port and destination_port are one setting"
+            )));
+        }
+
         let has_tls_settings = self.tls_ca.is_some() || self.tls_name.is_some();
         if has_tls_settings && self.tls == Some(false) {
             return Err(Error::usage(format!(
@@ -134,9 +145,10 @@ impl UpstreamLong {
             name: self.name,
             selection: Selection {
                 tag: self.tag,
+                instance: self.instance,
                 filter: self.filter,
                 query: self.query,
-                port: self.port,
+                port: self.port.or(self.destination_port),
             },
             listen,
             protocol: self

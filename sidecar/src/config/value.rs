@@ -105,7 +105,7 @@ impl<'de, T: FromStr<Err = String>, L: Deserialize<'de>> Visitor<'de> for Forms<
     type Value = TextOrTable<T, L>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text as its flag takes it, or a table with a service")
+        f.write_str("a text as its flag takes it, or a table")
     }
 
     fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Self::Value, E> {

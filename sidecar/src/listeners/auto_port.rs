@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::accept::Dispatch;
+use crate::config::InboundConfig;
 use crate::ports::bind::{bind_beside, covers};
 use crate::ports::socket::BoundSocket;
 
@@ -22,10 +23,17 @@ pub(crate) struct AutoPort {
     /// Cancelled when the whole port closes.
     closed: CancellationToken,
     registered: Mutex<Option<Opened>>,
+    /// The name of the sockets at the registered address, in a hot restart.
+    socket_name: String,
+    /// Only the default port has them.
+    probes: Option<Probes>,
+}
+
+/// The UDP port for load probes, which moves with the address.
+struct Probes {
     reporter: LoadReporter,
-    /// The UDP port for load probes, which moves with the address.
     responder: Mutex<Option<Responder>>,
-    probe_port: u16,
+    port: u16,
 }
 
 /// The port at the registered address.
@@ -37,25 +45,35 @@ struct Opened {
 }
 
 impl AutoPort {
-    /// The name of the sockets at the registered address, in a hot restart.
-    pub(crate) const SOCKET_NAME: &str = "inbound at the registered address";
+    /// Returns the name of a port's sockets at the registered address, in a hot restart.
+    pub(crate) fn socket_name(config: &InboundConfig) -> String {
+        config.label("inbound at the registered address")
+    }
 
     pub(crate) fn new(
+        config: &InboundConfig,
         first: SocketAddr,
         dispatch: Dispatch,
         closed: CancellationToken,
-        reporter: LoadReporter,
-        responder: Responder,
     ) -> AutoPort {
         AutoPort {
             first,
             dispatch,
             closed,
             registered: Mutex::default(),
-            reporter,
-            probe_port: responder.port(),
-            responder: Mutex::new(Some(responder)),
+            socket_name: AutoPort::socket_name(config),
+            probes: None,
         }
+    }
+
+    /// Takes the port for load probes along to each address.
+    pub(crate) fn with_probes(self, reporter: LoadReporter, responder: Responder) -> AutoPort {
+        let probes = Some(Probes {
+            reporter,
+            port: responder.port(),
+            responder: Mutex::new(Some(responder)),
+        });
+        AutoPort { probes, ..self }
     }
 
     /// Whether it listens beside its first address.
@@ -102,11 +120,13 @@ impl AutoPort {
         Ok(())
     }
 
-    /// Returns handles to the sockets at the registered address, for a successor.
-    pub(crate) fn sockets(&self) -> io::Result<Vec<BoundSocket>> {
+    /// Returns named handles to the sockets at the registered address, for a successor.
+    pub(crate) fn sockets(&self) -> io::Result<Vec<(String, BoundSocket)>> {
         let registered = self.registered.lock();
         let sockets = registered.iter().flat_map(|opened| &opened.sockets);
-        sockets.map(BoundSocket::try_clone).collect()
+        sockets
+            .map(|socket| Ok((self.socket_name.clone(), socket.try_clone()?)))
+            .collect()
     }
 
     /// Drops the kept handles, which would hold the port open after the workers have closed it.
@@ -123,13 +143,15 @@ impl AutoPort {
     }
 
     async fn move_probes(&self, ip: IpAddr) {
+        let Some(probes) = &self.probes else { return };
+
         // The task of the former responder closes its socket when it runs next.
-        self.responder.lock().take();
+        probes.responder.lock().take();
         tokio::task::yield_now().await;
 
-        let address = SocketAddr::new(ip, self.probe_port);
-        match Responder::bind(self.reporter.clone(), address).await {
-            Ok(responder) => *self.responder.lock() = Some(responder),
+        let address = SocketAddr::new(ip, probes.port);
+        match Responder::bind(probes.reporter.clone(), address).await {
+            Ok(responder) => *probes.responder.lock() = Some(responder),
             Err(error) => tracing::warn!(
                 %address,
                 %error,

@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard::internal::call::ServedLog;
 use callboard::internal::{ClientExt as _, ServiceExt as _};
 use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
+use callboard_proto::ports::INBOUND_PORTS_META;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::checks;
+use super::inbound_ports::InboundPorts;
 use super::open_port::OwnPort;
 use super::probe::ApplicationAddress;
 use super::publisher::Publisher;
@@ -26,7 +27,6 @@ use super::reach::{Front, Reach};
 use super::tag_checks;
 use crate::config::{Config, InboundConfig, Protocol, ServiceConfig};
 use crate::error::Error;
-use crate::listeners::auto_port::AutoPort;
 
 /// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the
 /// sidecar and the SDK add.
@@ -49,21 +49,6 @@ impl ApplicationReadiness {
     pub(crate) fn is_critical(&self) -> bool {
         self.is_critical.load(Relaxed)
     }
-}
-
-/// The ports of the inbound side, which are registered instead of the application's own.
-#[derive(Clone)]
-pub(crate) struct InboundPorts {
-    /// The address for requests.
-    pub(crate) requests: SocketAddr,
-    /// Opens that port at the registered address, unless its address was given.
-    pub(crate) auto: Option<Arc<AutoPort>>,
-    /// Where they are forwarded to.
-    pub(crate) application: Arc<ApplicationAddress>,
-    /// The port for load probes.
-    pub(crate) probes: u16,
-    /// The calls that the port reports, under the name of the registered instance.
-    pub(crate) served: Option<Arc<ServedLog>>,
 }
 
 /// The registration of the process that this one replaces.
@@ -120,21 +105,19 @@ impl Registration {
         }
 
         let served = inbound.as_ref().and_then(|ports| ports.served.clone());
-        let auto = inbound.as_ref().and_then(|ports| ports.auto.clone());
-        let publisher = auto.zip(settings.inbound.as_ref());
-        let publisher = publisher.map(|(port, config)| Publisher::new(port, config));
+        let publisher = inbound.as_ref().and_then(Publisher::of);
 
         // The checks go to the application directly, not through the inbound port.
         let on_loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service_config.port));
         let (application, front) = match inbound {
-            Some(ports) => (ports.application, Front::Inbound(ports.requests)),
+            Some(ports) => (ports.application, Front::Inbound(ports.default.address)),
             None => (
                 Arc::new(ApplicationAddress::new(settings, service_config.port)),
                 Front::Application(on_loopback),
             ),
         };
-        let own_port = OwnPort::of(settings, application.current());
-        let reach = Reach::new(client.clone(), &service_config, front, publisher, own_port);
+        let own_ports = OwnPort::all(settings, application.current());
+        let reach = Reach::new(client.clone(), &service_config, front, publisher, own_ports);
         let reach = Arc::new(reach);
         let leaving = CancellationToken::new();
         for check in checks::all(
@@ -312,7 +295,8 @@ fn is_refused_at_start(state: &RegistrationState) -> bool {
 /// Adds the admin port to the metadata, for Prometheus. Values of the settings win, for a port that
 /// is mapped.
 fn add_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
-    if config.meta.len() > OWN_META_MAX {
+    let for_ports = if config.ports.is_empty() { 0 } else { 2 };
+    if config.meta.len() + for_ports > OWN_META_MAX {
         tracing::warn!(
             service = config.name,
             "the metadata has no room for the admin port; registering without it"
@@ -347,12 +331,16 @@ fn declare_inbound(mut service: Service, inbound: &InboundConfig) -> Service {
 /// Describes the instance for the registry, without its checks. Callers use the inbound port, if
 /// there is one.
 fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) -> Service {
-    let own_port = inbound.map_or(config.port, |ports| ports.requests.port());
+    let own_port = inbound.map_or(config.port, |ports| ports.default.address.port());
     let port = config.published_port.unwrap_or(own_port);
     let mut service = Service::new(&config.name)
         .port(port)
         .tags(&config.tags)
         .metas(config.meta.clone());
+    if !config.ports.is_empty() {
+        service = service.named_port(config.default_port_name(), port);
+        service = add_further_ports(service, config, inbound);
+    }
     if let Some(ports) = inbound.filter(|_| config.published_port.is_none()) {
         // The UDP port on which callers ask for the load of this instance. It is not published.
         service = service.probed_on(ports.probes);
@@ -375,4 +363,36 @@ fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) ->
 
     // Register in the background, so that the sidecar starts even while no control node responds.
     service.ttl(config.ttl).in_background()
+}
+
+/// Adds the named ports beside the default one. For those behind an inbound port, callers also learn
+/// that a sidecar serves them, and their protocols.
+fn add_further_ports(
+    mut service: Service,
+    config: &ServiceConfig,
+    inbound: Option<&InboundPorts>,
+) -> Service {
+    let Some(inbound) = inbound else {
+        for named in config.further_ports() {
+            service = service.named_port(&named.name, named.port);
+        }
+        return service;
+    };
+
+    let mut protocols = Vec::new();
+    for (named, port) in config.further_ports().zip(&inbound.further) {
+        service = service.named_port(&named.name, port.address.port());
+        let protocol = match named.protocol.unwrap_or_default() {
+            Protocol::Auto => "auto",
+            Protocol::Http | Protocol::Http1 => "http",
+            Protocol::Http2 => "http2",
+            Protocol::Tcp => "tcp",
+        };
+        protocols.push(format!("{}={protocol}", named.name));
+    }
+
+    if protocols.is_empty() {
+        return service;
+    }
+    service.meta(INBOUND_PORTS_META, protocols.join(","))
 }

@@ -2,10 +2,11 @@
 //!
 //! `instance` registers and deregisters it. `checks` runs its health checks on this host, and
 //! `reach` adds whether callers can connect at the address that the catalog gives them.
-//! `publisher` opens the inbound port there. `tag_checks` decide its role.
+//! `publisher` opens the `inbound_ports` there. `tag_checks` decide its role.
 //! `open_port` finds a way around the mesh. `liveness` runs the `probe` of a check for a kubelet.
 
 mod checks;
+mod inbound_ports;
 mod instance;
 mod liveness;
 mod open_port;
@@ -14,8 +15,7 @@ mod publisher;
 mod reach;
 mod tag_checks;
 
-pub(crate) use instance::{
-    ApplicationReadiness, InboundPorts, InheritedRegistration, Registration,
-};
+pub(crate) use inbound_ports::{InboundPort, InboundPorts};
+pub(crate) use instance::{ApplicationReadiness, InheritedRegistration, Registration};
 pub(crate) use liveness::Liveness;
 pub(crate) use probe::ApplicationAddress;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
-use crate::config::{Config, ListenAddress};
+use crate::config::{Config, InboundConfig, ListenAddress};
 
 /// How long an open port is left alone, because databases log a client that only connects. An
 /// attempt at a closed port reaches no program.
@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 /// A firewall that drops the connection delays each check by this much.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The application's own port.
+/// One of the application's own ports.
 pub(super) struct OwnPort {
     number: u16,
     /// When it was last found open; none while it is closed.
@@ -25,9 +25,20 @@ pub(super) struct OwnPort {
 }
 
 impl OwnPort {
-    /// Returns the port that should be closed, if the settings have one.
-    pub(super) fn of(config: &Config, application: &ListenAddress) -> Option<OwnPort> {
-        let inbound = config.inbound.as_ref()?;
+    /// Returns the ports that should be closed. `default` is where the default port leads.
+    pub(super) fn all(config: &Config, default: &ListenAddress) -> Vec<OwnPort> {
+        let further = config.further_inbounds();
+        let further = further
+            .iter()
+            .filter_map(|inbound| OwnPort::behind(inbound, inbound.application.as_ref()?));
+        let default = config
+            .inbound
+            .as_ref()
+            .and_then(|inbound| OwnPort::behind(inbound, default));
+        default.into_iter().chain(further).collect()
+    }
+
+    fn behind(inbound: &InboundConfig, application: &ListenAddress) -> Option<OwnPort> {
         let number = application.tcp()?.port();
         // The inbound port may have the same number on another address.
         let is_inbound = inbound.listen.given().is_some_and(|it| it.port() == number);

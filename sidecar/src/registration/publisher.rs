@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use callboard_proto::check::LISTENS_ELSEWHERE;
 
-use crate::config::{InboundConfig, Protocol};
+use super::inbound_ports::InboundPorts;
+use crate::config::Protocol;
 use crate::listeners::auto_port::AutoPort;
 
 /// Why the port stays closed to callers.
@@ -26,25 +27,29 @@ pub(super) enum Unpublished {
     Listen(IpAddr, io::Error),
 }
 
-/// Opens the inbound port for callers.
+/// Opens the inbound ports for callers.
 pub(super) struct Publisher {
-    port: Arc<AutoPort>,
+    ports: Vec<Arc<AutoPort>>,
     stays_on_loopback: bool,
 }
 
 impl Publisher {
-    pub(super) fn new(port: Arc<AutoPort>, config: &InboundConfig) -> Publisher {
-        Publisher {
-            port,
-            stays_on_loopback: config.protocol == Protocol::Tcp && !config.publishes_raw_tcp(),
-        }
+    /// Returns none if the address of the ports is given.
+    pub(super) fn of(inbound: &InboundPorts) -> Option<Publisher> {
+        let ports: Option<_> = inbound.all().map(|port| port.auto.clone()).collect();
+        let mut configs = inbound.all().map(|port| &port.config);
+        Some(Publisher {
+            ports: ports?,
+            stays_on_loopback: configs
+                .any(|config| config.protocol == Protocol::Tcp && !config.publishes_raw_tcp()),
+        })
     }
 
-    /// Has the port listen where callers connect, at `host`. Without one, the port stays as it is.
+    /// Has the ports listen where callers connect, at `host`. Without one, they stay as they are.
     pub(super) async fn publish(&self, host: Option<&str>) -> Result<(), Unpublished> {
         let host = match host {
             Some(host) => host,
-            None if self.port.is_published() => return Ok(()),
+            None if self.ports.iter().all(|port| port.is_published()) => return Ok(()),
             None => return Err(Unpublished::UnknownAddress),
         };
 
@@ -52,8 +57,11 @@ impl Publisher {
         if self.stays_on_loopback && !ip.is_loopback() {
             return Err(Unpublished::RawTcp(host.to_owned()));
         }
-        let opened = self.port.open_at(ip).await;
-        opened.map_err(|error| Unpublished::Listen(ip, error))
+        for port in &self.ports {
+            let opened = port.open_at(ip).await;
+            opened.map_err(|error| Unpublished::Listen(ip, error))?;
+        }
+        Ok(())
     }
 }
 

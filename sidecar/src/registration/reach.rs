@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use callboard::Client;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::check::LISTENS_ELSEWHERE;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
@@ -68,7 +69,7 @@ pub(super) struct Reach {
     service: String,
     front: Front,
     publisher: Option<Publisher>,
-    own_port: Option<OwnPort>,
+    own_ports: Vec<OwnPort>,
     /// The ID of the instance, once the registry has it.
     id: watch::Sender<Option<String>>,
     /// The host that callers connect to, once it is known.
@@ -87,7 +88,7 @@ impl Reach {
         config: &ServiceConfig,
         front: Front,
         publisher: Option<Publisher>,
-        own_port: Option<OwnPort>,
+        own_ports: Vec<OwnPort>,
     ) -> Reach {
         warn_of_unmapped_port(config, front);
 
@@ -96,7 +97,7 @@ impl Reach {
             service: config.name.clone(),
             front,
             publisher,
-            own_port,
+            own_ports,
             id: watch::Sender::new(None),
             host: Mutex::new(config.address.clone().filter(|host| !host.is_empty())),
             host_read: Mutex::default(),
@@ -175,12 +176,16 @@ impl Reach {
 
     /// Returns where callers could bypass the mesh, if they can.
     pub(super) async fn open_port(&self) -> Option<SocketAddr> {
-        let port = self.own_port.as_ref()?;
+        if self.own_ports.is_empty() {
+            return None;
+        }
         let host: IpAddr = self.host.lock().as_ref()?.parse().ok()?;
         if host.is_loopback() || host.is_unspecified() || !is_own(host) {
             return None;
         }
-        port.open_at(host).await
+
+        let attempts = self.own_ports.iter().map(|port| port.open_at(host));
+        join_all(attempts).await.into_iter().flatten().next()
     }
 
     /// Returns where callers connect to the application itself, if that is on this host.

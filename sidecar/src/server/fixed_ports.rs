@@ -1,4 +1,4 @@
-//! Opens the ports that no reload changes: the shared outbound port and the inbound port.
+//! Opens the ports that no reload changes: the shared outbound port and the inbound ports.
 //!
 //! Each gets a target for every worker. Called by `start`.
 
@@ -10,6 +10,7 @@ use callboard::internal::ClientExt as _;
 use callboard::internal::mesh::Plaintext;
 use callboard::mesh::Mesh;
 use callboard::server::load::{LoadReporter, Responder};
+use callboard::server::rate_limit::RateLimiter;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
@@ -18,27 +19,75 @@ use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfi
 use crate::error::Error;
 use crate::listeners::accept::{Dispatch, OpenListener};
 use crate::listeners::auto_port::AutoPort;
+use crate::ports::bind::{bind, bind_for_any_address};
+use crate::ports::inherited::Inherited;
 use crate::ports::socket::BoundSocket;
-use crate::registration::{ApplicationAddress, InboundPorts};
+use crate::registration::{ApplicationAddress, InboundPort, InboundPorts};
 use crate::routing::inbound::{Inbound, rate_limiter};
 use crate::routing::listener_target::ListenerTarget;
 use crate::routing::outbound::Outbound;
-use crate::upstreams::directory::{Directory, application_endpoint};
+use crate::upstreams::directory::{Directory, PerWorker, application_endpoint};
 
-/// The sockets of the inbound port.
-#[derive(Default)]
-pub(super) struct InboundSockets {
-    pub(super) bound: Vec<BoundSocket>,
+/// An inbound port that is bound, and not served yet.
+pub(super) struct BoundInbound {
+    config: InboundConfig,
+    pub(super) address: SocketAddr,
+    /// The name of its sockets, for messages and for a process that takes them.
+    pub(super) name: String,
+    pub(super) sockets: Vec<BoundSocket>,
     /// Those of a replaced process at the registered address.
-    pub(super) registered: Vec<BoundSocket>,
+    registered: Vec<BoundSocket>,
 }
 
-/// The inbound port while it is served.
+impl BoundInbound {
+    /// Binds the inbound ports of the settings, the default one first.
+    pub(super) fn all(config: &Config, inherited: &mut Inherited) -> Result<Vec<Self>, Error> {
+        let ports = config
+            .inbound
+            .iter()
+            .cloned()
+            .chain(config.further_inbounds());
+        ports
+            .map(|port| BoundInbound::bind(port, config.threads, inherited))
+            .collect()
+    }
+
+    fn bind(
+        config: InboundConfig,
+        workers: usize,
+        inherited: &mut Inherited,
+    ) -> Result<Self, Error> {
+        let name = config.label("inbound");
+        let mut registered = Vec::new();
+        let (address, sockets) = if let Some(given) = config.listen.given() {
+            bind(&name, &given.into(), workers, inherited)?
+        } else {
+            registered = inherited.take_named(&AutoPort::socket_name(&config));
+            bind_for_any_address(&name, workers, inherited)?
+        };
+
+        // The service manager may pass a socket of any kind under this name.
+        let Some(address) = address.tcp() else {
+            return Err(Error::usage(format!(
+                "{name} must be an address with a port, not {address}"
+            )));
+        };
+        Ok(BoundInbound {
+            config,
+            address,
+            name,
+            sockets,
+            registered,
+        })
+    }
+}
+
+/// The inbound ports while they are served.
 pub(super) struct OpenInbound {
     pub(super) ports: InboundPorts,
-    /// Responds to load probes, unless `ports.auto` does.
+    /// Responds to load probes, unless `ports.default.auto` does.
     _responder: Option<Responder>,
-    /// Cancelling it closes the port.
+    /// Cancelling it closes the ports.
     pub(super) close_signal: CancellationToken,
 }
 
@@ -64,97 +113,156 @@ pub(super) fn open_outbound(
     distribute(bound, targets, expects_proxy_header, workers);
 }
 
-/// Starts to serve the inbound port, through which callers reach the local application, and a UDP
+/// Starts to serve the inbound ports, through which callers reach the local application, and a UDP
 /// port on which they can probe its load. Returns `None` if no inbound port is configured.
 ///
-/// The `sockets` are sent to the `workers`. `mesh` is the sidecar's identity for mutual TLS, if it
-/// has one.
+/// The sockets of the `bound` ports are sent to the `workers`. `mesh` is the sidecar's identity for
+/// mutual TLS, if it has one.
 pub(super) async fn open_inbound(
     config: &Config,
     addresses: &Addresses,
     directory: &Directory,
     mesh: Option<Mesh>,
-    sockets: InboundSockets,
+    bound: Vec<BoundInbound>,
     workers: &[UnboundedSender<OpenListener>],
 ) -> Result<Option<OpenInbound>, Error> {
-    let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
-    let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address)
-    else {
+    let mut bound = bound.into_iter();
+    let (Some(service), Some(default)) = (&config.service, bound.next()) else {
         return Ok(None);
     };
 
-    // The sidecar may have its identity only for outgoing calls. Callers need a certificate only if
-    // `inbound.mesh` is set.
-    let mesh = mesh.filter(|_| inbound.mesh);
-    // The identity was obtained through this client, so there is a client whenever there is a mesh.
-    let client = directory.local_client().map_err(Error::Client)?;
-    let mutual_tls = if let (Some(mesh), Some(client)) = (mesh, client) {
-        // The exceptions for callers without a certificate: permissive mode and exposed paths.
-        let plaintext = Plaintext::new(client.declarations(), &service.name, &inbound.expose).await;
-        Some((mesh, plaintext))
-    } else {
-        None
+    let shared = SharedByPorts {
+        service,
+        directory,
+        workers,
+        // The sidecar may have its identity only for outgoing calls. Callers need a certificate only
+        // if `inbound.mesh` is set.
+        mesh: mesh.filter(|_| default.config.mesh),
+        reporter: LoadReporter::new(),
+        limiter: rate_limiter(directory, service).map_err(Error::Client)?,
+        close_signal: CancellationToken::new(),
     };
-    log_if_callers_look_local(inbound, address);
-
-    // The load and the rate limits are those of the application, so all workers share them.
-    let reporter = LoadReporter::new();
-    let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
-    let port = addresses.application_port.unwrap_or(service.port);
-    let application = ApplicationAddress::new(config, port);
-    let per_worker = directory
-        .open_application(service, inbound, application.current())
-        .map_err(Error::Client)?;
-    let balancer = per_worker[0].shared.connector.balancer().clone();
-    let application = Arc::new(application.followed_by(redirect(balancer, service.clone())));
-
-    let served = per_worker[0].shared.served().cloned();
-    let targets = per_worker.into_iter().map(|application| {
-        ListenerTarget::Inbound(Inbound::new(
-            application,
-            reporter.clone(),
-            inbound,
-            mutual_tls.clone(),
-            limiter.clone(),
-        ))
-    });
-    let close_signal = CancellationToken::new();
-    let dispatch = Dispatch::new(targets, inbound.accept_proxy_protocol, workers);
-    dispatch.send(sockets.bound, &close_signal);
 
     // Any port will do, because callers find it in the registration.
-    let probe_address = SocketAddr::new(address.ip(), 0);
-    let responder = Responder::bind(reporter.clone(), probe_address)
+    let probe_address = SocketAddr::new(default.address.ip(), 0);
+    let responder = Responder::bind(shared.reporter.clone(), probe_address)
         .await
         .map_err(|source| Error::Listen {
             what: "load probes".to_owned(),
             address: probe_address.to_string(),
             source,
         })?;
+    let probes = responder.port();
+    let mut responder = Some(responder);
 
-    let mut ports = InboundPorts {
-        requests: address,
-        auto: None,
-        application,
-        probes: responder.port(),
-        served,
-    };
-    let responder = if inbound.listen.given().is_some() {
-        Some(responder)
-    } else {
-        let auto = AutoPort::new(address, dispatch, close_signal.clone(), reporter, responder);
-        auto.serve(sockets.registered)
-            .await
-            .map_err(Error::Replace)?;
-        ports.auto = Some(Arc::new(auto));
-        None
-    };
+    let port = addresses.application_port.unwrap_or(service.port);
+    let application = ApplicationAddress::new(config, port);
+    let per_worker = shared.open_application(&default, application.current())?;
+    let balancer = per_worker[0].shared.connector.balancer().clone();
+    let application = Arc::new(application.followed_by(redirect(balancer, service.clone())));
+    let served = per_worker[0].shared.served().cloned();
+    let default = shared.serve(default, per_worker, &mut responder).await?;
+
+    let mut further = Vec::new();
+    for port in bound {
+        let application = port.config.application.as_ref();
+        let application = application.expect("a further port has its address");
+        let per_worker = shared.open_application(&port, application)?;
+        further.push(shared.serve(port, per_worker, &mut None).await?);
+    }
 
     Ok(Some(OpenInbound {
-        ports,
+        ports: InboundPorts {
+            default,
+            further,
+            application,
+            probes,
+            served,
+        },
         _responder: responder,
-        close_signal,
+        close_signal: shared.close_signal,
     }))
+}
+
+/// What all inbound ports and their workers have in common. The load and the rate limits are those
+/// of the application, at whichever port.
+struct SharedByPorts<'a> {
+    service: &'a ServiceConfig,
+    directory: &'a Directory,
+    workers: &'a [UnboundedSender<OpenListener>],
+    mesh: Option<Mesh>,
+    reporter: LoadReporter,
+    limiter: Option<RateLimiter>,
+    close_signal: CancellationToken,
+}
+
+impl SharedByPorts<'_> {
+    fn open_application(
+        &self,
+        port: &BoundInbound,
+        application: &ListenAddress,
+    ) -> Result<PerWorker, Error> {
+        self.directory
+            .open_application(self.service, &port.config, application)
+            .map_err(Error::Client)
+    }
+
+    /// Gives a port to the workers. One that follows the registered address takes the `responder`
+    /// along.
+    async fn serve(
+        &self,
+        port: BoundInbound,
+        application: PerWorker,
+        responder: &mut Option<Responder>,
+    ) -> Result<InboundPort, Error> {
+        let BoundInbound {
+            config, address, ..
+        } = port;
+        let mutual_tls = self.mutual_tls(&config).await?;
+        log_if_callers_look_local(&config, address);
+
+        let targets = application.into_iter().map(|application| {
+            ListenerTarget::Inbound(Inbound::new(
+                application,
+                self.reporter.clone(),
+                &config,
+                mutual_tls.clone(),
+                self.limiter.clone(),
+            ))
+        });
+        let dispatch = Dispatch::new(targets, config.accept_proxy_protocol, self.workers);
+        dispatch.send(port.sockets, &self.close_signal);
+
+        let auto = if config.listen.given().is_some() {
+            None
+        } else {
+            let mut auto = AutoPort::new(&config, address, dispatch, self.close_signal.clone());
+            if let Some(responder) = responder.take() {
+                auto = auto.with_probes(self.reporter.clone(), responder);
+            }
+            auto.serve(port.registered).await.map_err(Error::Replace)?;
+            Some(Arc::new(auto))
+        };
+        Ok(InboundPort {
+            config,
+            address,
+            auto,
+        })
+    }
+
+    /// Returns the identity, with the exceptions for callers without a certificate: permissive mode
+    /// and exposed paths.
+    async fn mutual_tls(&self, port: &InboundConfig) -> Result<Option<(Mesh, Plaintext)>, Error> {
+        // The identity was obtained through this client, so there is one whenever there is a mesh.
+        let client = self.directory.local_client().map_err(Error::Client)?;
+        let (Some(mesh), Some(client)) = (&self.mesh, client) else {
+            return Ok(None);
+        };
+
+        let name = &self.service.name;
+        let plaintext = Plaintext::new(client.declarations(), name, &port.expose).await;
+        Ok(Some((mesh.clone(), plaintext)))
+    }
 }
 
 /// Every connection to the application comes from the sidecar, so a rule that trusts local clients

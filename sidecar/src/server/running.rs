@@ -135,17 +135,19 @@ impl Running {
             .fixed_sockets
             .iter()
             .map(|(name, socket)| (name.clone(), socket));
-        let registered = self.auto_port().map(AutoPort::sockets).transpose()?;
+        let registered = self.auto_ports().map(AutoPort::sockets);
+        let registered = registered.collect::<io::Result<Vec<_>>>()?;
         let registered = registered.iter().flatten();
-        let registered = registered.map(|socket| (AutoPort::SOCKET_NAME.to_owned(), socket));
+        let registered = registered.map(|(name, socket)| (name.clone(), socket));
         let edge_sockets = self.edge.iter().flat_map(|edge| edge.ports.sockets());
 
         let sockets = fixed_sockets.chain(self.upstream_ports.sockets());
         Successor::start(sockets.chain(registered).chain(edge_sockets))
     }
 
-    fn auto_port(&self) -> Option<&AutoPort> {
-        self.inbound.as_ref()?.ports.auto.as_deref()
+    fn auto_ports(&self) -> impl Iterator<Item = &AutoPort> {
+        let ports = self.inbound.iter().flat_map(|inbound| inbound.ports.all());
+        ports.filter_map(|port| port.auto.as_deref())
     }
 
     /// Applies reloaded settings to the running sidecar, and logs those that need a restart. The
@@ -214,7 +216,7 @@ impl Running {
         // keep the ports open after the workers have closed their listeners.
         self.fixed_sockets.clear();
         self.upstream_ports.release_sockets();
-        if let Some(port) = self.auto_port() {
+        for port in self.auto_ports() {
             port.release_sockets();
         }
         if let Some(edge) = &mut self.edge {

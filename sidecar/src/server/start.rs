@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::addresses::{Addresses, variable_names};
 use super::control_client::client_builder;
 use super::edge::{BoundEdge, Edge, open_certificates};
-use super::fixed_ports::{InboundSockets, open_inbound, open_outbound};
+use super::fixed_ports::{BoundInbound, open_inbound, open_outbound};
 use super::life_report::LifeReport;
 use super::lifecycle::Lifecycle;
 use super::running::Running;
@@ -28,10 +28,9 @@ use crate::admin::{Admin, Events};
 use crate::clients::browsers::BrowserGuard;
 use crate::config::{CallConfig, Config, Policy, Protocol};
 use crate::error::Error;
-use crate::listeners::auto_port::AutoPort;
 use crate::listeners::threads::WorkerPool;
 use crate::ports::application_port::ApplicationPort;
-use crate::ports::bind::{bind, bind_for_any_address};
+use crate::ports::bind::bind;
 use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
@@ -53,7 +52,7 @@ pub struct Server {
     admin: Vec<BoundSocket>,
     /// One listener for each worker; the same for each upstream.
     outbound: Vec<BoundSocket>,
-    inbound: InboundSockets,
+    inbound: Vec<BoundInbound>,
     upstreams: Vec<Vec<BoundSocket>>,
     edge: Option<BoundEdge>,
     application_port: Option<ApplicationPort>,
@@ -63,7 +62,6 @@ pub struct Server {
 /// The names of the ports, for messages and for a process that takes their sockets.
 const ADMIN: &str = "admin";
 const OUTBOUND: &str = "outbound";
-const INBOUND: &str = "inbound";
 
 impl Server {
     /// Reads the files that a start would read beside the settings: the certificates of an edge.
@@ -104,18 +102,7 @@ impl Server {
             outbound_address = Some(address);
         }
 
-        let mut inbound = InboundSockets::default();
-        let mut inbound_address = None;
-        if let Some(port) = &config.inbound {
-            let (address, bound) = if let Some(given) = port.listen.given() {
-                bind(INBOUND, &given.into(), config.threads, &mut inherited)?
-            } else {
-                inbound.registered = inherited.take_named(AutoPort::SOCKET_NAME);
-                bind_for_any_address(INBOUND, config.threads, &mut inherited)?
-            };
-            inbound.bound = bound;
-            inbound_address = Some(address);
-        }
+        let inbound = BoundInbound::all(&config, &mut inherited)?;
 
         let mut upstreams = Vec::with_capacity(config.upstreams.len());
         let mut upstream_addresses = BTreeMap::new();
@@ -143,7 +130,7 @@ impl Server {
         let addresses = Addresses {
             admin: admin_address.tcp().unwrap_or(config.admin),
             outbound: outbound_address,
-            inbound: inbound_address,
+            inbound: inbound.first().map(|default| default.address.into()),
             application_port: application_port.as_ref().map(|port| port.number),
             edge: edge
                 .as_ref()
@@ -268,11 +255,10 @@ impl Server {
         let span_source = config.name().unwrap_or("callboard-sidecar");
         let log = Arc::new(AccessLog::start(&config.access_log, span_source)?);
         // Keep duplicates of these sockets, to pass them on in a later hot restart.
-        let fixed_sockets = clone_sockets(&[
-            (ADMIN, &self.admin),
-            (OUTBOUND, &self.outbound),
-            (INBOUND, &self.inbound.bound),
-        ])?;
+        let mut fixed_sockets = clone_sockets(&[(ADMIN, &self.admin), (OUTBOUND, &self.outbound)])?;
+        for port in &self.inbound {
+            fixed_sockets.extend(clone_sockets(&[(&port.name, &port.sockets)])?);
+        }
 
         let admin_port = admin_listener(self.admin)?;
         let liveness = Liveness::new(&config, addresses.application_port);

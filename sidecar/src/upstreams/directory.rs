@@ -73,8 +73,8 @@ pub(crate) struct Directory {
     open: Mutex<Open>,
     /// The identity of this sidecar, if connections need one.
     mesh: OnceLock<Mesh>,
-    /// The local application behind the inbound port.
-    application: Mutex<Option<Arc<Upstream>>>,
+    /// The local application at each inbound port, the default one first.
+    application: Mutex<Vec<Arc<Upstream>>>,
     /// The settings of upstreams that are opened because a request names them.
     on_demand_settings: Settings,
     /// How many of those may be open.
@@ -172,13 +172,19 @@ impl Directory {
         config: &UpstreamConfig,
         timeouts: Timeouts,
     ) -> Result<PerWorker, SdkError> {
-        let settings = Settings {
+        let mut settings = Settings {
             protocol: config.protocol,
             policy: config.policy.clone(),
             start_empty: config.start_empty,
             tls: config.tls.as_ref().map(UpstreamTls::load).transpose()?,
             calls: config.calls.clone(),
         };
+        // No other instance can stand in for a peer, and it may need this one to become healthy.
+        if config.selection.instance.is_some() {
+            settings.start_empty = true;
+            settings.calls.panic_threshold = 100;
+        }
+
         self.open_upstream(
             &config.service,
             &config.selection,
@@ -251,19 +257,25 @@ impl Directory {
         // The registry may still declare the protocol, in `service-defaults`.
         let client = self.local_client()?;
         let declarations = client.as_ref().map(Client::declarations);
-        let label = format!("{INBOUND_PREFIX}{}", service.name);
+        let name = format!("{INBOUND_PREFIX}{}", service.name);
         let endpoint = application_endpoint(service, application);
         let timeouts = self.open.lock().timeouts;
-        let upstream = self.single(label, endpoint, declarations, settings, timeouts)?;
+        let mut upstream = self.single(name, endpoint, declarations, settings, timeouts)?;
+        upstream.label = inbound.label(&upstream.label);
 
         // Health checks and requests for exposed paths are no calls.
         let exposed = inbound.expose.iter().map(String::as_str);
         let probed = exposed.chain(service.health_path());
-        let served = client.map(|client| client.served_log(&service.name, probed));
+        let mut opened = self.application.lock();
+        let served = match opened.first() {
+            // The calls at all ports are those of one instance.
+            Some(default) => default.served().cloned(),
+            None => client.map(|client| client.served_log(&service.name, probed)),
+        };
 
         let upstream = Arc::new(upstream.into_application(served));
         // Kept for the admin port, and for the drain, which waits for its requests.
-        *self.application.lock() = Some(Arc::clone(&upstream));
+        opened.push(Arc::clone(&upstream));
         Ok(upstream.per_worker())
     }
 
@@ -300,13 +312,11 @@ impl Directory {
         )
     }
 
-    /// Returns the number of requests and connections that the inbound port has open at the
+    /// Returns the number of requests and connections that the inbound ports have open at the
     /// application.
     pub(crate) fn inbound_in_flight(&self) -> u64 {
-        self.application
-            .lock()
-            .as_ref()
-            .map_or(0, |application| application.in_flight())
+        let ports = self.application.lock();
+        ports.iter().map(|port| port.in_flight()).sum()
     }
 
     /// Finds the upstream for what a request on the shared outbound port names. If no configured or

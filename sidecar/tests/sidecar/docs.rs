@@ -78,6 +78,7 @@ fn the_configuration_reference_is_up_to_date() {
     table(&mut page, &schema, &schema);
     for (title, name) in [
         ("`service`", "ServiceLayer"),
+        ("`service.ports`", "NamedPortLong"),
         ("`inbound`", "InboundLayer"),
         ("`edge`", "EdgeLayer"),
         ("`edge.routes`", "RouteLong"),

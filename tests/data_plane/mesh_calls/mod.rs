@@ -6,6 +6,7 @@ mod alarms;
 mod catalog;
 mod declared;
 mod pairs;
+mod ports;
 mod refusals;
 mod stage;
 mod tls;
