@@ -71,3 +71,25 @@ impl OwnPort {
         is_open.then_some(address)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_named_port_of_the_mesh_should_be_closed() {
+        for (inbound, guarded) in [
+            ("mesh = true", &[5432, 8008][..]),
+            ("mesh = true, allow_open_port = true", &[]),
+            ("listen = 'auto'", &[]),
+        ] {
+            let config = Config::from_toml(&format!(
+                "service = {{ name = 'db', port = 5432, ports = ['admin=8008'] }}
+                inbound = {{ {inbound} }}"
+            ));
+            let ports = OwnPort::all(&config.unwrap(), &"5432".parse().unwrap());
+            let numbers: Vec<u16> = ports.iter().map(|port| port.number).collect();
+            assert_eq!(numbers, guarded, "{inbound}");
+        }
+    }
+}
