@@ -4,6 +4,7 @@
 //! long clients` does both for the peripheral ones. Each test writes a section of
 //! `control/docs/conformance/clients.md`.
 
+mod database;
 mod differential;
 mod discovery;
 mod envoy;

@@ -100,6 +100,19 @@ impl Lan {
         Member::at(&self.address(host), command, name, dir, flags, settings)
     }
 
+    /// The namespace of a host, to run other programs in.
+    #[must_use]
+    pub fn host(&self, host: usize) -> &Namespace {
+        &self.hosts[host]
+    }
+
+    /// Drops all packets from and to a host, also those of the test, or lets them through again.
+    pub fn set_lost(&self, host: usize, is_lost: bool) {
+        let switch = self.switch.name();
+        let place = if is_lost { "nomaster" } else { "master hub" };
+        run(&format!("-n {switch} link set port{host} {place}"));
+    }
+
     /// Drops packets between two hosts, in both directions.
     pub fn close(&self, one: usize, other: usize, closed: Closed) {
         let protocol = match closed {

@@ -64,6 +64,7 @@ pages! {
     sidecar_balancing: "sidecar/docs/balancing.md",
     sidecar_by_name: "sidecar/docs/by-name.md",
     sidecar_configuration: "sidecar/docs/configuration.md",
+    sidecar_database: "sidecar/docs/database.md",
     sidecar_deploy: "sidecar/docs/deploy.md",
     sidecar_edge: "sidecar/docs/edge.md",
     sidecar_failover: "sidecar/docs/failover.md",

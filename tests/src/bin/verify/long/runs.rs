@@ -99,7 +99,18 @@ pub(super) fn console() -> Outcome {
 pub(super) fn clients() -> Outcome {
     prepare((INSTALL.run)())?;
     prepare(install::all(CLIENT_PACKAGES, CLIENT_TOOLS))?;
-    tests("binary(=interop) and test(::long_) and not test(/^(quiet_stream|libraries)::/)")
+    tests("binary(=interop) and test(::long_) and not test(/^(quiet_stream|libraries|database)::/)")
+}
+
+pub(super) fn database() -> Outcome {
+    let packages = [
+        ("pg_lsclusters", "postgresql"),
+        ("haproxy", "haproxy"),
+        ("ip", "iproute2"),
+        ("nft", "nftables"),
+    ];
+    prepare(install::all(&packages, &[tools::PATRONI]))?;
+    tests("binary(=interop) and test(/^database::/)")
 }
 
 pub(super) fn libraries() -> Outcome {

@@ -275,6 +275,23 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "database",
+                "PostgreSQL with Patroni fails over in the mesh, beside HAProxy",
+                runs::database,
+            ),
+            minutes: 5,
+            concerns: &[
+                "sdk/src/call",
+                "sdk/src/registration",
+                "sidecar/docs/database.md",
+                "sidecar/src/registration",
+                "sidecar/src/upstreams",
+                "tests/interop/database",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "libraries",
                 "the examples with sqlx, redis-rs and actix-web follow a moving primary",
                 runs::libraries,
