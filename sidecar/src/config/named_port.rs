@@ -8,11 +8,10 @@ use std::num::NonZeroU16;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::address::ListenAddress;
-use super::service::Port;
-use super::settings::{Config, InboundConfig, InboundListen, ServiceConfig};
+use super::settings::{Config, InboundConfig, InboundListen, NamedPort, ServiceConfig};
 use super::upstream::Protocol;
 use super::value::{Parsed, TextOrTable};
 use crate::error::Error;
@@ -38,15 +37,6 @@ pub(crate) struct NamedPortLong {
     /// Protocol at this port: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: that of `inbound`.
     protocol: Option<Parsed<Protocol>>,
     /// Port for callers, on the address in `inbound.listen`. Default: a free one.
-    inbound_port: Option<NonZeroU16>,
-}
-
-/// A validated named port.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct NamedPort {
-    pub(crate) name: String,
-    pub(crate) port: u16,
-    pub(crate) protocol: Option<Protocol>,
     inbound_port: Option<NonZeroU16>,
 }
 
@@ -78,14 +68,21 @@ impl FromStr for NamedPortLong {
     }
 }
 
-/// Validates the named ports. The one that is marked as the default becomes `default_port`.
-pub(super) fn finish(
-    written: Vec<NamedPortLayer>,
-    default_port: &mut Option<Port>,
-) -> Result<Vec<NamedPort>, Error> {
+/// Returns the numbers of the ports that are marked as the default.
+pub(super) fn defaults(written: &[NamedPortLayer]) -> impl Iterator<Item = u16> {
+    written
+        .iter()
+        .map(|(TextOrTable::Text(Parsed(long)) | TextOrTable::Table(long))| long)
+        .filter(|long| long.default)
+        .map(|long| long.port.get())
+}
+
+/// Validates the named ports.
+pub(super) fn finish(written: Vec<NamedPortLayer>) -> Result<Vec<NamedPort>, Error> {
     let mut ports: Vec<NamedPort> = Vec::new();
     for TextOrTable::Text(Parsed(long)) | TextOrTable::Table(long) in written {
-        let (name, port) = (long.name, long.port.get());
+        let name = long.name;
+        let port = long.port.get();
         callboard_proto::ports::check_name(&name)
             .map_err(|error| Error::usage(format!("service.ports: {error}")))?;
         let is_repeated = ports
@@ -93,9 +90,6 @@ pub(super) fn finish(
             .any(|other| other.port == port || other.name.eq_ignore_ascii_case(&name));
         if is_repeated {
             return Err(invalid(&name, "has the name or the number of another one"));
-        }
-        if long.default && *default_port.get_or_insert(Port::Number(port)) != Port::Number(port) {
-            return Err(invalid(&name, "is the default, but another port is too"));
         }
 
         let protocol = long.protocol.map(|Parsed(protocol)| protocol);

@@ -12,8 +12,8 @@ use callboard_proto::name::ServiceName;
 use serde::{Deserialize, Deserializer};
 
 use super::check_target::{self, is_path};
-use super::named_port::{self, NamedPort, NamedPortLayer};
-use super::settings::ServiceConfig;
+use super::named_port::{self, NamedPortLayer};
+use super::settings::{NamedPort, ServiceConfig};
 use super::table::table;
 use super::value::{NumberOrText, Time, schema_as};
 use crate::error::Error;
@@ -303,7 +303,15 @@ impl ServiceLayer {
 
     /// Validates the `service` table, and fills in its defaults.
     pub(super) fn finish(mut self) -> Result<Role, Error> {
-        let ports = named_port::finish(std::mem::take(&mut self.ports), &mut self.port)?;
+        for number in named_port::defaults(&self.ports) {
+            if *self.port.get_or_insert(Port::Number(number)) != Port::Number(number) {
+                return Err(Error::usage(format!(
+                    "service.ports: {number} is the default, but another port is too"
+                )));
+            }
+        }
+        let ports = named_port::finish(std::mem::take(&mut self.ports))?;
+
         let has_check = self.check_http.is_some()
             || self.live_http.is_some()
             || self.check_tcp.is_some()

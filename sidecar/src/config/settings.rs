@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,7 +14,6 @@ use super::calls::{CallConfig, EjectionConfig};
 use super::check_target::is_path;
 use super::edge::EdgeConfig;
 use super::log::LogConfig;
-use super::named_port::NamedPort;
 use super::policy::Policy;
 use super::shown;
 use super::trusted_edge::TrustedEdge;
@@ -279,6 +279,17 @@ impl ServiceConfig {
     pub(crate) fn health_path(&self) -> Option<&str> {
         self.check_http.as_deref().filter(|target| is_path(target))
     }
+}
+
+/// A named port of the local application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct NamedPort {
+    pub(crate) name: String,
+    pub(crate) port: u16,
+    /// None for that of the default port.
+    pub(crate) protocol: Option<Protocol>,
+    /// The number for callers; none for a free one.
+    pub(super) inbound_port: Option<NonZeroU16>,
 }
 
 /// A local application that only calls, such as a queue worker. It is not registered.

@@ -121,7 +121,8 @@ impl<'a> Course<'a> {
                 pool.first_writes(timeline)
             });
             let after = writes.iter().map(|at| at.duration_since(promoted).unwrap());
-            let (first, last) = (after.clone().min().unwrap(), after.max().unwrap());
+            let first = after.clone().min().unwrap();
+            let last = after.max().unwrap();
             println!(
                 "figure: {event}, {way}: first good write {first:.1?} after the promotion, \
                  whole pool {last:.1?}"
