@@ -46,7 +46,8 @@ impl Pool {
     {
         let writes = Arc::new(Mutex::default());
         for connection in 0..CONNECTIONS {
-            let (connect, writes) = (connect.clone(), Arc::clone(&writes));
+            let connect = connect.clone();
+            let writes = Arc::clone(&writes);
             runtime.spawn(async move {
                 loop {
                     if let Some(stream) = connect().await {
