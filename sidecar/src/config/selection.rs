@@ -1,5 +1,5 @@
 //! Which instances an upstream calls: all of a service, or those of a tag, a filter or a prepared
-//! query.
+//! query, or a single one.
 
 use callboard::balance::EndpointFilter;
 use callboard::call::route::RuleError;
@@ -12,6 +12,8 @@ use serde::Serialize;
 pub(crate) struct Selection {
     /// A tag, in any case.
     pub(crate) tag: Option<String>,
+    /// The ID of the one instance to call, whatever its health.
+    pub(crate) instance: Option<String>,
     /// A filter expression on the rows of `/v1/health/service`.
     pub(crate) filter: Option<String>,
     /// The name or id of a prepared query, whose result replaces the instances of the service.
@@ -47,6 +49,10 @@ impl Selection {
     /// Compiles the conditions on a single instance; none if there is none.
     pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, InvalidFilter> {
         let mut conditions = Vec::from_iter(self.tag.as_deref().map(EndpointFilter::tag));
+        if let Some(id) = self.instance.clone() {
+            let name = format!("instance {id}");
+            conditions.push(EndpointFilter::new(&name, move |it| it.id() == id));
+        }
         if let Some(filter) = &self.filter {
             let subset = compile_filter(service, filter)?;
             let name = format!("filter {filter}");

@@ -11,7 +11,9 @@ use std::time::Duration;
 use callboard_proto::name::ServiceName;
 use serde::{Deserialize, Deserializer};
 
-use super::settings::ServiceConfig;
+use super::check_target::{self, is_path};
+use super::named_port::{self, NamedPortLayer};
+use super::settings::{NamedPort, ServiceConfig};
 use super::table::table;
 use super::value::{NumberOrText, Time, schema_as};
 use crate::error::Error;
@@ -46,6 +48,15 @@ table! {
                 in PORT and {port}"
         )]
         port_flag: Option<PortFlag>,
+
+        /// Named ports of the application: texts such as `admin=8008,protocol=http`, or tables.
+        #[serde(default)]
+        #[arg(
+            long = "named-port", value_name = "NAME=PORT", help_heading = "Local application",
+            help = "Further port of the application, which callers select by its name, such as \
+                admin=8008,protocol=http; repeatable"
+        )]
+        pub(crate) ports: Vec<NamedPortLayer>,
 
         /// Id of the instance. Default: generated.
         #[arg(
@@ -82,6 +93,22 @@ table! {
         )]
         pub(crate) tags: Vec<String>,
 
+        /// Tags that the instance has only while a path or URL responds with a 2xx status, such as
+        /// `{ primary = "http://127.0.0.1:8008/primary" }`.
+        #[serde(default)]
+        #[arg(skip)]
+        pub(crate) tag_checks: BTreeMap<String, String>,
+
+        #[serde(skip)]
+        #[arg(
+            id = "tag-check", long = "tag-check", value_name = "TAG=PATH|URL",
+            env = "CALLBOARD_SIDECAR_TAG_CHECKS", value_delimiter = ',',
+            help_heading = "Local application",
+            help = "Tag that is set only while a path or URL responds with a 2xx status, such as \
+                primary=http://127.0.0.1:8008/primary; repeatable"
+        )]
+        tag_check_flags: Vec<String>,
+
         /// Free key-value pairs.
         #[serde(default)]
         #[arg(skip)]
@@ -103,31 +130,32 @@ table! {
         )]
         pub(crate) weight: Option<u16>,
 
-        /// Path of the application that must respond with a 2xx status, such as `/health`.
+        /// Path of the application that must respond with a 2xx status, such as `/health`, or a URL
+        /// with another port, such as `http://127.0.0.1:8008/health`.
         #[arg(
-            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_CHECK_HTTP",
+            long, value_name = "PATH|URL", env = "CALLBOARD_SIDECAR_CHECK_HTTP",
             help_heading = "Local application",
-            help = "Path of the application that must respond with a 2xx status, such as /health"
+            help = "Path of the application that must respond with a 2xx status, such as \
+                /health, or a URL with another port"
         )]
         pub(crate) check_http: Option<String>,
 
-        /// Path of the application that `/live?application` probes. Default: `check_http`; without
-        /// it, the port must accept a connection.
+        /// Path or URL that `/live?application` probes. Default: `check_http`; without it, the port
+        /// must accept a connection.
         #[arg(
-            long, value_name = "PATH", env = "CALLBOARD_SIDECAR_LIVE_HTTP",
+            long, value_name = "PATH|URL", env = "CALLBOARD_SIDECAR_LIVE_HTTP",
             help_heading = "Local application",
-            help = "Path of the application that /live?application probes [default: that of \
-                --check-http]"
+            help = "Path or URL that /live?application probes [default: that of --check-http]"
         )]
         pub(crate) live_http: Option<String>,
 
-        /// Whether the port must accept connections. Default: true without `check_http`. Set it to
-        /// false for a port of UDP.
+        /// Whether the port must accept connections. Default: true, unless `check_http` is a path.
+        /// Set it to false for a port of UDP.
         #[arg(
             long, value_name = "BOOLEAN", num_args = 0..=1, require_equals = true,
             default_missing_value = "true", help_heading = "Local application",
             help = "Require the application's port to accept connections; false for a port of \
-                UDP [default: true without --check-http]"
+                UDP [default: true, unless --check-http is a path]"
         )]
         pub(crate) check_tcp: Option<bool>,
 
@@ -260,15 +288,36 @@ impl ServiceLayer {
             };
             self.meta.insert(key.to_owned(), value.to_owned());
         }
+
+        for pair in self.tag_check_flags.drain(..) {
+            let Some((tag, target)) = pair.split_once('=') else {
+                return Err(Error::usage("--tag-check: expected TAG=PATH or TAG=URL"));
+            };
+            if self.tag_checks.contains_key(tag) {
+                return Err(Error::usage(format!("--tag-check {tag:?} is given twice")));
+            }
+            self.tag_checks.insert(tag.to_owned(), target.to_owned());
+        }
         Ok(())
     }
 
     /// Validates the `service` table, and fills in its defaults.
     pub(super) fn finish(mut self) -> Result<Role, Error> {
-        let has_check =
-            self.check_http.is_some() || self.live_http.is_some() || self.check_tcp.is_some();
+        for number in named_port::defaults(&self.ports) {
+            if *self.port.get_or_insert(Port::Number(number)) != Port::Number(number) {
+                return Err(Error::usage(format!(
+                    "service.ports: {number} is the default, but another port is too"
+                )));
+            }
+        }
+        let ports = named_port::finish(std::mem::take(&mut self.ports))?;
+
+        let has_check = self.check_http.is_some()
+            || self.live_http.is_some()
+            || self.check_tcp.is_some()
+            || !self.tag_checks.is_empty();
         let Some(name) = self.name.take() else {
-            if self.port.is_some() || has_check {
+            if self.port.is_some() || !ports.is_empty() || has_check {
                 return Err(Error::usage(
                     "a port or a check is given, but no service name",
                 ));
@@ -278,6 +327,7 @@ impl ServiceLayer {
 
         // These settings describe an instance, so their user has forgotten the port.
         let describes_instance = has_check
+            || !ports.is_empty()
             || self.id.is_some()
             || self.published_port.is_some()
             || self.weight.is_some()
@@ -293,25 +343,27 @@ impl ServiceLayer {
             Some(Port::Number(port)) => port,
             Some(Port::Auto) => 0,
         };
-        self.into_instance(name, port)
+        self.into_instance(name, port, ports)
             .map(|instance| Role::Instance(Box::new(instance)))
     }
 
     /// Validates the settings of an instance, and fills in their defaults. `port` is 0 if the
     /// sidecar chooses it.
-    fn into_instance(self, name: String, port: u16) -> Result<ServiceConfig, Error> {
-        for (key, path) in [
+    fn into_instance(
+        self,
+        name: String,
+        port: u16,
+        ports: Vec<NamedPort>,
+    ) -> Result<ServiceConfig, Error> {
+        for (key, target) in [
             ("check_http", &self.check_http),
             ("live_http", &self.live_http),
         ] {
-            if let Some(path) = path
-                && !path.starts_with('/')
-            {
-                return Err(Error::usage(format!(
-                    "{key} must be a path such as /health, not {path:?}"
-                )));
+            if let Some(target) = target {
+                check_target::validate(key, target)?;
             }
         }
+        self.validate_tag_checks()?;
         let ttl = self.ttl.map_or(DEFAULT_TTL, Time::duration);
         if ttl < Duration::from_secs(1) {
             return Err(Error::usage("ttl must be at least 1s"));
@@ -339,14 +391,17 @@ impl ServiceLayer {
         }
 
         // Without a check, an application that has died, or is still starting, would get calls.
-        let needs_check = self.check_http.is_none();
+        // A URL may be that of another process, which outlives the application.
+        let needs_check = !self.check_http.as_deref().is_some_and(is_path);
         Ok(ServiceConfig {
             name,
             port,
+            ports,
             id: self.id,
             address: self.address,
             published_port: self.published_port.map(NonZeroU16::get),
             tags: self.tags,
+            tag_checks: self.tag_checks,
             meta,
             weight: self.weight,
             check_http: self.check_http,
@@ -360,6 +415,22 @@ impl ServiceLayer {
             node: self.node,
             node_address: self.node_address,
         })
+    }
+
+    fn validate_tag_checks(&self) -> Result<(), Error> {
+        for (tag, target) in &self.tag_checks {
+            if tag.trim().is_empty() {
+                return Err(Error::usage("tag_checks: a tag must not be empty"));
+            }
+            // Callers select a tag in any case.
+            if self.tags.iter().any(|it| it.eq_ignore_ascii_case(tag)) {
+                return Err(Error::usage(format!(
+                    "the tag {tag:?} has a check, so it must not be in tags too"
+                )));
+            }
+            check_target::validate(&format!("tag_checks.{tag}"), target)?;
+        }
+        Ok(())
     }
 }
 

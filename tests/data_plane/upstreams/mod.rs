@@ -9,3 +9,4 @@ mod reload;
 mod rules;
 mod selection;
 pub(crate) mod stage;
+mod tag_checks;
