@@ -128,7 +128,7 @@ mod tests {
             outbound = 1
             allowed_hosts = ['a']
             upstreams = ['a,tls']
-            service = { name = 'web', port = 'auto' }
+            service = { name = 'web', port = 'auto', ports = ['a=2'] }
             edge = { routes = ['a=b'], acme = 'a@b' }";
         let shown = json!(Config::from_toml(with_all_tables).unwrap());
         let mut keys = Vec::new();
@@ -141,7 +141,8 @@ mod tests {
             .filter_map(Value::as_object)
             .flat_map(|it| it.keys());
         let missing: Vec<_> = declared.filter(|it| !keys.contains(&&***it)).collect();
-        assert_eq!(missing, ["token_file"]);
+        // The first two are shown as a `port`.
+        assert_eq!(missing, ["default", "destination_port", "token_file"]);
     }
 
     #[test]
