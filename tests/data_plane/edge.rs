@@ -181,7 +181,7 @@ fn the_log_names_a_load_balancer_that_sends_no_proxy_header() {
 fn an_expired_or_missing_certificate_and_a_broken_file_are_problems() {
     let node = Node::dev();
     let directory = tempfile::tempdir().unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::new(["shop.test".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2020, 1, 1);
     let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();

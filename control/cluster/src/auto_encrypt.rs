@@ -135,7 +135,7 @@ impl AutoEncrypt {
         server: std::net::SocketAddr,
         unless_root: Option<String>,
     ) -> Result<Option<AgentCertificate>, Failure> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let names = self.names.clone();
         let addresses = self.addresses.clone();
         let request = CertificateRequest {

@@ -196,7 +196,7 @@ fn response_header(
     let key = format!("http_config.response_headers.{name}");
     let field = HeaderName::try_from(name.as_str())
         .map_err(|_invalid_name| invalid(&key, "is not a valid header name"))?;
-    let value = HeaderValue::try_from(value.as_str())
+    let value = HeaderValue::from_bytes(value.as_bytes())
         .map_err(|_invalid_value| invalid(&key, "a header value must be printable"))?;
     Ok((field, value))
 }

@@ -190,7 +190,9 @@ fn http_handler(keys: &HttpHandlerKeys) -> Result<Handler, String> {
     let mut header = Vec::new();
     for (name, values) in &keys.header {
         for value in strings("header", values)? {
-            if HeaderName::try_from(name).is_err() || HeaderValue::try_from(&value).is_err() {
+            if HeaderName::try_from(name).is_err()
+                || HeaderValue::from_bytes(value.as_bytes()).is_err()
+            {
                 return Err(format!(
                     "header: {name:?} has a character that HTTP does not allow"
                 ));

@@ -411,7 +411,7 @@ impl<'a> AttemptLog<'a> {
         picked.expect(self.plan.expected);
         if self.plan.record.is_marked && picked.stats().report_mark().is_none() {
             let snapshot = self.target.balancer.snapshot();
-            let service = || HeaderValue::from_str(snapshot.service()).ok();
+            let service = || HeaderValue::from_bytes(snapshot.service().as_bytes()).ok();
             snapshot.ejections().mark.get_or_init(service);
         }
 

@@ -40,7 +40,10 @@ struct Headers<H>(H);
 
 impl Injector for Headers<&mut HeaderMap> {
     fn set(&mut self, key: &str, value: String) {
-        match (HeaderName::try_from(key), HeaderValue::try_from(value)) {
+        match (
+            HeaderName::try_from(key),
+            HeaderValue::from_bytes(value.as_bytes()),
+        ) {
             (Ok(name), Ok(value)) if value.is_empty() => drop(self.0.remove(name)),
             (Ok(name), Ok(value)) => drop(self.0.insert(name, value)),
             _ => debug!(

@@ -106,7 +106,7 @@ impl Hop {
         for (name, value) in &probe.header {
             match (
                 HeaderName::try_from(&**name),
-                HeaderValue::try_from(&**value),
+                HeaderValue::from_bytes(value.as_bytes()),
             ) {
                 (Ok(name), Ok(value)) => headers.append(name, value),
                 _ => return Err(ProbeError::new(format!("not a header: {name:?}"))),

@@ -164,10 +164,11 @@ pub(super) fn api_settings(config: &ClientBuilder) -> ApiSettings {
 /// Builds a header value that is never logged.
 pub(super) fn secret(setting: &'static str, text: &str) -> Result<HeaderValue, Error> {
     let reason = "contains characters that are not allowed in a header";
-    let mut value = HeaderValue::from_str(text).map_err(|_invalid_character| Error::Config {
-        setting,
-        reason: reason.into(),
-    })?;
+    let mut value =
+        HeaderValue::from_bytes(text.as_bytes()).map_err(|_invalid_character| Error::Config {
+            setting,
+            reason: reason.into(),
+        })?;
     value.set_sensitive(true);
     Ok(value)
 }

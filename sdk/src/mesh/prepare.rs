@@ -108,7 +108,7 @@ fn remove_hop_by_hop_headers(headers: &mut HeaderMap) -> Option<()> {
         headers.remove(name);
     }
     let remaining: Vec<&str> = remaining.into_iter().map(HeaderName::as_str).collect();
-    let connection = HeaderValue::from_str(&remaining.join(", ")).ok()?;
+    let connection = HeaderValue::from_bytes(remaining.join(", ").as_bytes()).ok()?;
     headers.insert(CONNECTION, connection);
     Some(())
 }

@@ -91,7 +91,7 @@ fn read(path: &Path) -> io::Result<Option<HeaderValue>> {
         return Ok(None);
     }
 
-    let mut token = HeaderValue::from_str(&secret).map_err(|_invalid_character| {
+    let mut token = HeaderValue::from_bytes(secret.as_bytes()).map_err(|_invalid_character| {
         io::Error::new(
             io::ErrorKind::InvalidData,
             "expected one line with the secret of a token",

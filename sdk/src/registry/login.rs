@@ -235,7 +235,8 @@ fn token_of(response: ApiResponse, doing: &str) -> Result<HeaderValue, Error> {
     let body = response.success(doing)?.body;
     let Token { secret } = serde_json::from_slice(&body).map_err(|error| unusable(doing, error))?;
 
-    let mut token = HeaderValue::try_from(secret).map_err(|error| unusable(doing, error))?;
+    let mut token =
+        HeaderValue::from_bytes(secret.as_bytes()).map_err(|error| unusable(doing, error))?;
     token.set_sensitive(true);
     Ok(token)
 }

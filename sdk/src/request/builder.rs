@@ -184,7 +184,7 @@ impl RequestBuilder {
 
     fn authorization(self, credentials: String) -> Self {
         self.change("Authorization header", |request| {
-            let mut value = HeaderValue::try_from(credentials)?;
+            let mut value = HeaderValue::from_bytes(credentials.as_bytes())?;
             value.set_sensitive(true);
             request.headers_mut().insert(AUTHORIZATION, value);
             Ok(())

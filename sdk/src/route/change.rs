@@ -59,7 +59,7 @@ pub(super) fn header_name(text: &str) -> Result<HeaderName, RuleError> {
 }
 
 fn header((name, value): (&String, &String)) -> Result<(HeaderName, HeaderValue), RuleError> {
-    let value = HeaderValue::from_str(value)
+    let value = HeaderValue::from_bytes(value.as_bytes())
         .map_err(|_invalid| RuleError::malformed("header value", value))?;
     Ok((header_name(name)?, value))
 }

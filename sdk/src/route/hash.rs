@@ -59,7 +59,7 @@ impl NewCookie {
             text.push_str(&format!("; Max-Age={}", ttl.as_secs()));
         }
         text.push_str(&format!("; Path={}; HttpOnly", self.path));
-        HeaderValue::try_from(text).ok()
+        HeaderValue::from_bytes(text.as_bytes()).ok()
     }
 }
 

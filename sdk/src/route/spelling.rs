@@ -60,7 +60,7 @@ impl Spelling {
         }
 
         let headers = request.headers_mut();
-        match HeaderValue::from_str(self.original.path()) {
+        match HeaderValue::from_bytes(self.original.path().as_bytes()) {
             Ok(path) if is_mesh => headers.insert(&PATH_HEADER, path),
             _ => headers.remove(&PATH_HEADER),
         };

@@ -28,7 +28,10 @@ static CA: LazyLock<Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error>> =
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, CA_NAME);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        CertifiedIssuer::self_signed(params, KeyPair::generate()?)
+        CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        )
     });
 
 /// Handles a request; none if it is for another route.
@@ -83,7 +86,7 @@ fn leaf(service: &str) -> Result<Value, Cause> {
     );
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into()?)];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.signed_by(&key, CA.as_ref()?)?;
 
     Ok(json!({

@@ -61,7 +61,11 @@ async fn registry(answers: watch::Receiver<Answers>) -> SocketAddr {
 fn authority() -> (CertifiedIssuer<'static, KeyPair>, (String, Value)) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let authority = CertifiedIssuer::self_signed(
+        params,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
     let root = json!({
         "ID": "1",
         "Name": "root",
@@ -88,7 +92,7 @@ fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into().unwrap())];
     params.not_after = date_time_ymd(year, 1, 1);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.signed_by(&key, authority).unwrap();
     let leaf = json!({
         "SerialNumber": "01",

@@ -477,7 +477,7 @@ mod tests {
     async fn a_certificate_that_came_early_is_no_fault_once_it_is_valid() {
         let directory = tempfile::tempdir().unwrap();
         let write = |not_before: SystemTime| {
-            let key = rcgen::KeyPair::generate().unwrap();
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let mut params = rcgen::CertificateParams::new(["a.test".to_owned()]).unwrap();
             params.not_before = not_before.into();
             let text = key.serialize_pem() + &params.self_signed(&key).unwrap().pem();

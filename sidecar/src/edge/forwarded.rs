@@ -106,7 +106,7 @@ pub(super) fn set(headers: &mut HeaderMap, origin: Origin<'_>) {
     // A normalized path is ASCII.
     if let Some(prefix) = origin
         .stripped
-        .and_then(|it| HeaderValue::from_str(it).ok())
+        .and_then(|it| HeaderValue::from_bytes(it.as_bytes()).ok())
     {
         headers.insert(&PREFIX, prefix);
     }

@@ -80,7 +80,7 @@ impl RequestedHost {
         let query = query.map_or(String::new(), |query| format!("?{query}"));
 
         let location = format!("{scheme}://{name}{port}{path}{query}");
-        HeaderValue::try_from(location).map_or(AmbiguousPath.into(), Refusal::Redirect)
+        HeaderValue::from_bytes(location.as_bytes()).map_or(AmbiguousPath.into(), Refusal::Redirect)
     }
 
     /// Sends the client to the same target with HTTPS, which the edge serves at `https_port`.
@@ -105,6 +105,6 @@ impl RequestedHost {
             443 => format!("https://{name}{target}"),
             port => format!("https://{name}:{port}{target}"),
         };
-        HeaderValue::try_from(location).map_or(AmbiguousPath.into(), Refusal::Redirect)
+        HeaderValue::from_bytes(location.as_bytes()).map_or(AmbiguousPath.into(), Refusal::Redirect)
     }
 }

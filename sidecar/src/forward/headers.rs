@@ -161,7 +161,7 @@ fn end_to_end_protocols(value: HeaderValue) -> Option<HeaderValue> {
     if rest.is_empty() {
         return None;
     }
-    HeaderValue::from_str(&rest.join(", ")).ok()
+    HeaderValue::from_bytes(rest.join(", ").as_bytes()).ok()
 }
 
 /// Returns whether an entry of `Upgrade`, such as `HTTP/2.0`, only changes the transport of a hop.

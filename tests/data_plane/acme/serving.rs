@@ -79,7 +79,7 @@ fn the_ca_stands_in_for_an_expired_file_also_for_a_client_that_names_no_host() {
     let _web = start_web(node.http);
     let pebble = Pebble::start(SIX_DAYS);
     let files = tempfile::tempdir().unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut expired = rcgen::CertificateParams::new(["shop.test".to_owned()]).unwrap();
     expired.not_after = rcgen::date_time_ymd(2020, 1, 1);
     let text = expired.self_signed(&key).unwrap().pem() + &key.serialize_pem();

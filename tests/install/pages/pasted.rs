@@ -72,6 +72,7 @@ pages! {
     sidecar_laptop: "sidecar/docs/laptop.md",
     sidecar_limit_requests: "sidecar/docs/limit-requests.md",
     sidecar_logs: "sidecar/docs/logs.md",
+    sidecar_operation: "sidecar/docs/operation.md",
     sidecar_outside: "sidecar/docs/outside.md",
     sidecar_own_instance: "sidecar/docs/own-instance.md",
     sidecar_routing: "sidecar/docs/routing.md",

@@ -105,7 +105,7 @@ struct Key {
 
 impl Key {
     fn new(id: &'static str) -> Key {
-        let pair = rcgen::KeyPair::generate().unwrap();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Key { id, pair }
     }
 

@@ -121,7 +121,7 @@ fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failur
     for line in lines.filter(|line| !line.is_empty()) {
         let pair = line.split_once(':').and_then(|(name, value)| {
             let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
-            Some((name, HeaderValue::from_str(value.trim()).ok()?))
+            Some((name, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))
         });
         let wrong = || {
             Failure::BadRequest(format!(

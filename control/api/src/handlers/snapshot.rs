@@ -103,7 +103,7 @@ async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
     let node = &call.api.cluster.local_member().name;
     let place = replaced.map(|file| format!("{node}:{}", file.display()));
     let mut response = reply::empty();
-    if let Some(Ok(place)) = place.map(HeaderValue::try_from) {
+    if let Some(Ok(place)) = place.map(|place| HeaderValue::from_bytes(place.as_bytes())) {
         response.headers_mut().insert(REPLACED, place);
     }
     Ok(response)

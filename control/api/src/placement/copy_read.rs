@@ -173,7 +173,7 @@ impl Read {
 
         let mut response = self.answer(call, &parts, index).await;
         others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
-        if let Some(names) = HeaderValue::from_str(&others.join(","))
+        if let Some(names) = HeaderValue::from_bytes(others.join(",").as_bytes())
             .ok()
             .filter(|names| !names.is_empty())
         {

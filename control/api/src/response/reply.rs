@@ -255,7 +255,7 @@ pub(crate) fn options(allowed: HeaderValue) -> Response {
 pub(crate) fn redirect(location: &str) -> Response {
     let mut response = empty();
     *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-    if let Ok(location) = HeaderValue::from_str(location) {
+    if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
         response.headers_mut().insert(LOCATION, location);
     }
     response
@@ -280,7 +280,7 @@ pub(crate) fn mark_filtered(response: &mut Response) {
 pub(crate) fn mark_missing(response: &mut Response, missing: Option<MissingPermission>) {
     let Some(missing) = missing else { return };
     mark_filtered(response);
-    if let Ok(name) = HeaderValue::try_from(missing.to_string()) {
+    if let Ok(name) = HeaderValue::from_bytes(missing.to_string().as_bytes()) {
         let headers = response.headers_mut();
         headers.insert(meta::MISSING_PERMISSION, name);
     }

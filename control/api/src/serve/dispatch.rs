@@ -119,7 +119,7 @@ pub fn read_locally<'a>(
     Box::pin(async move {
         let token: &str = token.map_or("", |token| token.reveal());
         let (parts, ()) = Request::get(target)
-            .header(TOKEN, token)
+            .header(TOKEN, token.as_bytes())
             .body(())?
             .into_parts();
 

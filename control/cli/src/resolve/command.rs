@@ -166,7 +166,7 @@ fn headers(lines: &[String]) -> Result<HeaderMap, Failure> {
             HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_invalid_name| wrong())?;
         headers.append(
             name,
-            HeaderValue::from_str(value.trim()).map_err(|_invalid_value| wrong())?,
+            HeaderValue::from_bytes(value.trim().as_bytes()).map_err(|_invalid_value| wrong())?,
         );
     }
     Ok(headers)

@@ -25,7 +25,8 @@ pub(super) async fn to_leader(
         let mut request = message(leader, path, body)?;
         if let Some(Agent { name, token }) = agent {
             // Without a name, it is still a client agent.
-            let name = HeaderValue::try_from(name).unwrap_or(HeaderValue::from_static(""));
+            let name =
+                HeaderValue::from_bytes(name.as_bytes()).unwrap_or(HeaderValue::from_static(""));
             request.headers_mut().insert(AGENT, name);
             add_token(leader, token.as_ref(), request.headers_mut())?;
         }

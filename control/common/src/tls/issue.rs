@@ -91,7 +91,7 @@ fn params(common_name: &str, days: u32, now: OffsetDateTime) -> CertificateParam
 /// # Errors
 /// If a name is not a DNS name.
 pub fn authority(options: &AuthorityOptions, now: OffsetDateTime) -> Result<Issued, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&options.common_name, options.days, now);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![
@@ -128,7 +128,7 @@ pub fn certificate(
     now: OffsetDateTime,
 ) -> Result<Issued, rcgen::Error> {
     certificate_for(
-        &KeyPair::generate()?.serialize_pem(),
+        &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem(),
         options,
         authority,
         now,

@@ -419,7 +419,7 @@ pub(super) fn service(
     ttl: Duration,
     now: OffsetDateTime,
 ) -> Result<Signed, SignError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let uri = service_uri(trust_domain, datacenter, service);
     let mut params = leaf_params(root, serial, ttl, now);
     params.subject_alt_names = vec![SanType::URI(uri.clone().try_into()?)];

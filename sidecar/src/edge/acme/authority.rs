@@ -309,7 +309,7 @@ fn identifier_of(certificate: &IssuedCertificate) -> Result<CertificateIdentifie
 
 /// Makes a key of the type ECDSA P-256.
 fn new_key() -> Result<PrivateKey, Error> {
-    let pair = KeyPair::generate().map_err(other)?;
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(other)?;
     Ok(PrivateKey(pair.serialize_pem()))
 }
 

@@ -26,7 +26,7 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params
@@ -47,7 +47,7 @@ impl Site {
 
     /// Writes a certificate for `name` with its chain, and its key. The files may be the same.
     fn issue(&self, name: &str, [chain_file, key_file]: [&str; 2]) -> rcgen::Certificate {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let leaf = params.signed_by(&key, &self.issuer).unwrap();
 
@@ -212,7 +212,7 @@ async fn a_bought_certificate_gets_its_bundle_and_wins_over_a_forgotten_one() {
         &(forgotten.cert.pem() + &forgotten.signing_key.serialize_pem()),
     );
 
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params
@@ -222,7 +222,7 @@ async fn a_bought_certificate_gets_its_bundle_and_wins_over_a_forgotten_one() {
     site.write("ca_bundle.crt", &(site.root.pem() + &intermediate.pem()));
     let seller = Issuer::new(params, key);
 
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::new(["*.b.test".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(3000, 1, 1);
     let bought = params.signed_by(&key, &seller).unwrap();

@@ -91,7 +91,7 @@ fn wants_text(call: &Call<'_>) -> bool {
 /// Sets the status of a response, and the header with its reason.
 fn with_status(mut response: Response, status: StatusCode, reason: &str) -> Response {
     *response.status_mut() = status;
-    if let Ok(reason) = HeaderValue::from_str(reason) {
+    if let Ok(reason) = HeaderValue::from_bytes(reason.as_bytes()) {
         response.headers_mut().insert(
             HeaderName::from_static(callboard_proto::api::meta::REASON),
             reason,
