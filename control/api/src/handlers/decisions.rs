@@ -70,7 +70,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(maintain(call)),
     )
     .with(&[SUBJECT, REASON, EXPIRY, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -80,7 +79,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(end(call, DecisionVerb::EndMaintenance)),
     )
     .with(&[SUBJECT, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -90,7 +88,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(weigh(call)),
     )
     .with(&[INSTANCE, WEIGHTS, EXPIRY, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
@@ -100,7 +97,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(end(call, DecisionVerb::ResetWeights)),
     )
     .with(&[INSTANCE, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),

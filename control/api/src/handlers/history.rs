@@ -79,7 +79,6 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .marked(Mark::Extension)
     .with(&[TREE, VERSION, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>()),
     get(
         "/v1/history/config/{entry}",

@@ -46,7 +46,6 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::Forwarded)
     .with(&[CAS, RECURSE, IF_UNCHANGED])
-    .also(&["409"])
     .returns(schema_of::<bool>()),
 ];
 

@@ -38,7 +38,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(destroy(call)),
     )
     .with(&[IF_UNCHANGED])
-    .also(&["409"])
     .bridged(Bridged::Forwarded)
     .returns(schema_of::<bool>()),
     put("/v1/session/renew/{session}", "Renew a session", |call| {

@@ -61,7 +61,6 @@ pub(crate) const ROUTES: &[Route] = &[
         Box::pin(change(call))
     })
     .with(&[ROW_CAS])
-    .also(&["409"])
     .at_primary()
     .accepts(schema_of::<PolicyRequest>())
     .returns(schema_of::<Policy>())
@@ -72,7 +71,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(remove(call)),
     )
     .with(&[ROW_CAS])
-    .also(&["409"])
     .at_primary()
     .returns(schema_of::<bool>())
     .manages_access(),

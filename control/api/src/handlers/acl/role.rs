@@ -56,7 +56,6 @@ pub(crate) const ROUTES: &[Route] = &[
         Box::pin(change(call))
     })
     .with(&[ROW_CAS])
-    .also(&["409"])
     .at_primary()
     .accepts(schema_of::<RoleRequest>())
     .returns(schema_of::<Role>())
@@ -67,7 +66,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(remove(call)),
     )
     .with(&[ROW_CAS])
-    .also(&["409"])
     .at_primary()
     .returns(schema_of::<bool>())
     .manages_access(),

@@ -72,7 +72,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(change(call)),
     )
     .with(&[ROW_CAS])
-    .also(&["409"])
     .accepts(maybe::<TokenRequest>())
     .returns(schema_of::<Token>())
     .manages_access()
@@ -81,7 +80,6 @@ pub(crate) const ROUTES: &[Route] = &[
         Box::pin(remove(call))
     })
     .with(&[ROW_CAS])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .manages_access()
     .marked(Mark::Accessor),

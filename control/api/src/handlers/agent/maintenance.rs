@@ -25,7 +25,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(service_maintenance(call)),
     )
     .with(&[SCOPE, MAINTENANCE, IF_UNCHANGED])
-    .also(&["409"])
     .of_agent(),
     put(
         "/v1/agent/maintenance",
@@ -33,7 +32,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(node_maintenance(call)),
     )
     .with(&[SCOPE, MAINTENANCE, IF_UNCHANGED])
-    .also(&["409"])
     .of_agent(),
 ];
 

@@ -60,7 +60,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(deregister(call)),
     )
     .with(&[SCOPE, IF_UNCHANGED])
-    .also(&["409"])
     .of_agent(),
 ];
 

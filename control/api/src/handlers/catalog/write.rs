@@ -45,7 +45,6 @@ pub(crate) const ROUTES: &[Route] = &[
     )
     .bridged(Bridged::ByNode)
     .with(&[IF_UNCHANGED])
-    .also(&["409"])
     .accepts(schema_of::<DeregisterRequest>())
     .returns(schema_of::<bool>())
     .needs(Right::Writing(&[Resource::Node, Resource::Service])),

@@ -78,7 +78,6 @@ pub(crate) const ROUTES: &[Route] = &[
     .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS, ROW_CAS])
-    .also(&["409"])
     .accepts(schema_of::<IntentionBody>())
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
@@ -90,7 +89,6 @@ pub(crate) const ROUTES: &[Route] = &[
     .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS, ROW_CAS])
-    .also(&["409"])
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
     query(
@@ -107,7 +105,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(put_by_id(call)),
     )
     .with(&[ROW_CAS])
-    .also(&["409"])
     .bridged(Bridged::Copied)
     .at_primary()
     .accepts(schema_of::<IntentionBody>())
@@ -120,7 +117,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |call| Box::pin(delete_by_id(call)),
     )
     .with(&[ROW_CAS])
-    .also(&["409"])
     .bridged(Bridged::Copied)
     .at_primary()
     .returns(schema_of::<bool>())
