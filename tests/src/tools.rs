@@ -70,7 +70,7 @@ pub const PYTEST: Tool = Tool::new(
 /// Ansible. Its module `consul` extends a class that py-consul 1.8 does not have.
 pub const ANSIBLE: Tool = Tool::new(
     "ansible",
-    Source::Python(&["ansible==12.3.0", "py-consul==1.2.4"]),
+    Source::Python(&["ansible==15.1.0", "py-consul==1.2.4"]),
 );
 /// Patroni.
 pub const PATRONI: Tool = Tool::new(
