@@ -26,8 +26,6 @@ enum InvalidUpstream {
     #[error("tls cannot be combined with mesh, which has certificates of its own")]
     TlsInMesh,
     #[error(transparent)]
-    Tls(#[from] callboard::Error),
-    #[error(transparent)]
     ServiceName(#[from] NameError),
     #[error("filter: {0}")]
     Filter(#[from] InvalidFilter),
@@ -41,6 +39,20 @@ struct InvalidKeepalive;
 
 /// Checks complete settings, and returns the first defect as a usage error.
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
+    check_without_files(config)?;
+
+    // The results are not kept: opening the upstream computes them again.
+    for upstream in config.upstreams.iter().chain(config.routed()) {
+        let unusable = |error| Error::usage(format!("upstream {:?}: {error}", upstream.label()));
+        if let Some(tls) = &upstream.tls {
+            tls.load().map_err(unusable)?;
+        }
+    }
+    Ok(())
+}
+
+/// The same for settings whose files are on another host.
+pub(super) fn check_without_files(config: &Config) -> Result<(), Error> {
     check_ranges(config)?;
     check_roles(config)?;
     named_port::check(config)?;
@@ -228,7 +240,7 @@ fn check_variables(config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks the names, the selection and the TLS files of one upstream.
+/// Checks the names and the selection of one upstream.
 fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
     let selection = &upstream.selection;
     for (key, value) in [
@@ -247,12 +259,8 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
         callboard_proto::ports::check_name(port).map_err(InvalidUpstream::PortName)?;
     }
 
-    // The results are not kept: opening the upstream computes them again.
-    if let Some(tls) = &upstream.tls {
-        if upstream.calls.mesh == Some(true) {
-            return Err(InvalidUpstream::TlsInMesh);
-        }
-        tls.load()?;
+    if upstream.tls.is_some() && upstream.calls.mesh == Some(true) {
+        return Err(InvalidUpstream::TlsInMesh);
     }
     ServiceName::parse(&selection.source(&upstream.service))?;
     selection.condition(&upstream.service)?;

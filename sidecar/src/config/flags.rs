@@ -31,6 +31,13 @@ impl Flags {
         self
     }
 
+    /// Leaves the certificate files that the settings name unread, because they are on another host.
+    #[must_use]
+    pub fn for_other_host(mut self) -> Flags {
+        self.layer.is_for_other_host = true;
+        self
+    }
+
     /// Returns the settings that the flags give, which take precedence over the file.
     pub(super) fn into_layer(self) -> Result<Layer, Error> {
         let mut layer = self.layer;

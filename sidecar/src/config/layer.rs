@@ -10,7 +10,7 @@ use callboard::internal::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
 
 use super::address::ListenAddress;
 use super::calls::{CallsLayer, EjectionLayer};
-use super::check::check;
+use super::check::{check, check_without_files};
 use super::edge::{self, EdgeLayer};
 use super::inbound::InboundLayer;
 use super::log::LogLayer;
@@ -42,6 +42,10 @@ table! {
         #[serde(skip)]
         #[arg(skip)]
         pub(crate) token: Option<String>,
+
+        #[serde(skip)]
+        #[arg(skip)]
+        pub(crate) is_for_other_host: bool,
 
         /// File with the token for the control nodes. A replaced file takes effect without a
         /// reload.
@@ -396,7 +400,11 @@ impl Layer {
             connections_max,
         };
         config.place_fixed_names();
-        check(&config)?;
+        if self.is_for_other_host {
+            check_without_files(&config)?;
+        } else {
+            check(&config)?;
+        }
         Ok(config)
     }
 }

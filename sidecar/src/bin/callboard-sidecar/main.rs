@@ -134,6 +134,9 @@ Examples:
         flags: Box<Flags>,
         #[command(flatten)]
         run: RunFlags,
+        /// Do not read certificate files, because the settings are for another host
+        #[arg(long)]
+        without_files: bool,
         /// Command of `run`; it is not started
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
@@ -224,13 +227,12 @@ fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
         Command::Edge { flags, edge } => {
             return start(flags.with_edge(*edge), &[], &RunFlags::default());
         }
-        Command::Check { flags, command, .. } => {
-            let config = Config::load(*flags)?;
-            let names = Server::variable_names(&config).into_iter();
-            let without_values = names.map(|name| (name, String::new())).collect();
-            placeholders::fill_in(&command, None, without_values)?;
-            single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
-        }
+        Command::Check {
+            flags,
+            without_files,
+            command,
+            ..
+        } => check(*flags, without_files, &command)?,
         Command::Docker(flags) => single_thread_runtime()?.block_on(register_containers(flags))?,
         Command::Drain { port } => drain(port)?,
         Command::Tail(tail) => single_thread_runtime()?.block_on(tail.run())?,
@@ -241,6 +243,23 @@ fn execute(arguments: Arguments, log: &Log) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("writing to {}", directory.display()))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Refuses the settings and the command with which `run` would not start.
+fn check(mut flags: Flags, without_files: bool, command: &[String]) -> anyhow::Result<()> {
+    if without_files {
+        flags = flags.for_other_host();
+    }
+    let config = Config::load(flags)?;
+
+    let names = Server::variable_names(&config).into_iter();
+    let without_values = names.map(|name| (name, String::new())).collect();
+    placeholders::fill_in(command, None, without_values)?;
+
+    if !without_files {
+        single_thread_runtime()?.block_on(async { Server::check_files(&config) })?;
+    }
+    Ok(())
 }
 
 /// Runs `docker` until SIGTERM or SIGINT.
