@@ -9,7 +9,7 @@ use callboard_diagnosis::traffic::{
     CallSelection, SampledCalls, Selection, TimelineReport, TrafficReport, name_statuses, report,
     validate,
 };
-use callboard_node::traffic::{is_critical, preceding_change, stays_up};
+use callboard_node::traffic::{has_outlived_crashes, is_critical, preceding_change, stays_up};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use callboard_proto::{CheckStatus, InstanceId, NodeName, ServiceName, conceal, ports, spill};
@@ -120,7 +120,11 @@ fn read(call: &Call<'_>) -> Result<Response, Failure> {
 
     let is_shown = |name: &str| selection.has_service(name) && may_read(Resource::Service, name);
     report.processes.retain(|it| is_shown(&it.service));
-    report.crashes.retain(|it| is_shown(&it.service));
+    report.crashes.retain(|it| {
+        let is_over =
+            it.down && has_outlived_crashes(&registry, &it.service, it.age_seconds, now_s);
+        is_shown(&it.service) && !is_over
+    });
     for problem in &mut report.problems {
         // The restart after a crash is no deployment.
         if report

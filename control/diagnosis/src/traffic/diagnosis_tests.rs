@@ -352,6 +352,20 @@ fn a_crash_loop_ends_when_a_process_stays_up() {
 }
 
 #[test]
+fn a_regular_stop_of_an_instance_ends_the_crashes_on_its_host() {
+    let mut world = World::new(1);
+    for (process, code) in [("a", 2), ("b", 2), ("c", 2), ("d", 0)] {
+        let life = json!({"Host": "h1", "Exit": {"Code": code}});
+        let summary = json!({"Caller": "web", "Process": process, "PeriodMs": 5000, "Life": life});
+        let summary = serde_json::from_value(summary).unwrap();
+        world.traffic.put(summary, |_| true, world.now);
+
+        let crashes = world.traffic.crashes(|_, _| false, world.now);
+        assert_eq!(crashes.is_empty(), code == 0);
+    }
+}
+
+#[test]
 fn a_call_that_is_yet_to_fail_is_no_success_and_a_status_of_grpc_has_its_name() {
     let mut world = World::new(1);
     let calls = json!({"Service": "db", "Calls": 50, "Ended": 39, "Errors": 39,

@@ -126,8 +126,9 @@ impl Processes {
         let Some(life) = &summary.life else { return };
         let key = (summary.caller.clone(), summary.process.clone());
 
-        // A job that has succeeded is in order again.
-        if life.watched && life.exit.is_some_and(|exit| !exit.is_crash()) {
+        // A job that has succeeded is in order again, and so is an application that ran until its
+        // stop.
+        if life.exit.is_some_and(|exit| !exit.is_crash()) {
             self.crashes
                 .retain(|it| it.service != summary.caller || it.host != life.host);
         }

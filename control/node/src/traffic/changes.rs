@@ -134,6 +134,26 @@ fn deployment(
     Some((row.id / 1_000_000, change))
 }
 
+/// Whether a process of a service has started after its last crash, `crash_age_s` ago, and has run
+/// for a minute. If the service is down nevertheless, that has another cause.
+#[must_use]
+pub fn has_outlived_crashes(
+    registry: &Registry,
+    service: &str,
+    crash_age_s: u64,
+    now_s: u64,
+) -> bool {
+    const PROOF_S: u64 = 60;
+    let Ok(service) = ServiceName::parse(service) else {
+        return false;
+    };
+    registry.service(&service).any(|(_, instance)| {
+        let started = instance.meta.get(STARTED_META);
+        let age_s = started.and_then(|text| now_s.checked_sub(text.parse().ok()?));
+        age_s.is_some_and(|age_s| (PROOF_S..=crash_age_s).contains(&age_s))
+    })
+}
+
 /// Whether a service has a usable instance whose process has run for some time, or does not tell.
 #[must_use]
 pub fn stays_up(registry: &Registry, service: &str, time: Duration, now_s: u64) -> bool {
