@@ -4,7 +4,7 @@
 //!
 //! - rows as the registry stores them: [`name`], [`index`], [`node`], [`instance`], [`check`],
 //!   [`definition`], [`kv`], [`session`], [`text`];
-//! - [`prepared`]: prepared queries;
+//! - [`prepared`]: prepared queries; [`site`]: the hosts and the services that run on them;
 //! - [`config_entry`]: the rules by which clients reach services; [`intention`]: which intention
 //!   applies to a call;
 //! - [`enforce`]: intentions as conditions on requests, for every enforcer;
@@ -72,6 +72,8 @@ pub mod rfc3339;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;
+#[cfg(feature = "server")]
+pub mod site;
 pub mod spelling;
 pub mod subdomain;
 pub mod text;

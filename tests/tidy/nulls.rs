@@ -6,13 +6,15 @@ use syn::visit::Visit;
 use syn::{Attribute, Field, ItemEnum, ItemMod, ItemStruct, Meta, Type};
 
 /// Files with formats that only Callboard writes.
-const OWN_FORMATS: [&str; 6] = [
+const OWN_FORMATS: [&str; 8] = [
     "proto/src/acl/rows.rs",
     "proto/src/api/known_process.rs",
     "proto/src/bridge.rs",
     "proto/src/definition.rs",
     "proto/src/dns/settings.rs",
     "proto/src/session.rs",
+    "proto/src/site/description.rs",
+    "proto/src/site/state.rs",
 ];
 
 /// The collections whose own `Deserialize` refuses null.

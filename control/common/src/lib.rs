@@ -9,7 +9,7 @@
 //! | the HTTP API | [`target`], [`responses`], [`watch`], [`exec`], [`event_filter`] |
 //! | other programs | [`consul`], [`consul_client`], [`dns_probe`], [`envoy`], [`grpc_rules`], [`kubernetes`] |
 //! | this host | [`child_process`], [`commit`], [`gossip_key`], [`private_files`], [`tls`] |
-//! | people | [`text`], [`entry_choices`] |
+//! | people | [`text`], [`entry_choices`], [`site_file`] |
 
 pub mod child_process;
 pub mod commit;
@@ -25,6 +25,7 @@ pub mod grpc_rules;
 pub mod kubernetes;
 pub mod private_files;
 pub mod responses;
+pub mod site_file;
 pub mod target;
 pub mod text;
 pub mod tls;

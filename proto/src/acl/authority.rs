@@ -114,6 +114,10 @@ impl Authority {
         if grant.is_none() && matches!(resource, Resource::Mesh | Resource::Peering) {
             grant = self.grant(Resource::Operator, "");
         }
+        // A token that manages access could give itself the right to the site.
+        if grant.is_none() && resource == Resource::Site {
+            grant = self.grant(Resource::Acl, "");
+        }
         self.decide(resource, grant, level)
     }
 
@@ -173,7 +177,7 @@ impl Authority {
     }
 
     fn allows_by_default(&self, resource: Resource) -> bool {
-        self.fallback == Fallback::Allow && resource != Resource::Acl
+        self.fallback == Fallback::Allow && !matches!(resource, Resource::Acl | Resource::Site)
     }
 
     /// A canonical text: equal for equal rights, different for different ones.

@@ -33,11 +33,13 @@ pub enum Resource {
     Service,
     /// Sessions, by the name of their node.
     Session,
+    /// The description of the hosts and their services. Has no names, and Consul lacks it.
+    Site,
 }
 
 impl Resource {
     /// All kinds.
-    pub const ALL: [Resource; 14] = [
+    pub const ALL: [Resource; 15] = [
         Resource::Acl,
         Resource::Agent,
         Resource::Event,
@@ -52,6 +54,7 @@ impl Resource {
         Resource::Query,
         Resource::Service,
         Resource::Session,
+        Resource::Site,
     ];
 
     /// Parses the name used in rules and error messages.
@@ -72,6 +75,7 @@ impl Resource {
                 | Resource::Mesh
                 | Resource::Operator
                 | Resource::Peering
+                | Resource::Site
         )
     }
 
@@ -108,6 +112,7 @@ impl Resource {
             Resource::Query => "query",
             Resource::Service => "service",
             Resource::Session => "session",
+            Resource::Site => "site",
         }
     }
 }

@@ -167,7 +167,9 @@ pub fn reading_everything() -> RuleSet {
 }
 
 fn all_with(grant: Grant) -> RuleSet {
-    let rules = Resource::ALL.into_iter().map(|resource| {
+    // The site follows `acl`, so the built-in policies need no rule that Consul lacks.
+    let resources = Resource::ALL.into_iter().filter(|it| *it != Resource::Site);
+    let rules = resources.map(|resource| {
         // Reading all keys includes listing them.
         let grant = if resource == Resource::Key {
             grant.max(Grant::List)

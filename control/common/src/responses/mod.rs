@@ -8,5 +8,6 @@ pub mod enforcement;
 pub mod history;
 pub mod quorum;
 pub mod release;
+pub mod site;
 pub mod snapshots;
 pub mod xds;
