@@ -67,7 +67,9 @@ impl Registry {
             Command::Bridge(command) => self.apply_bridge(command, &mut change),
             Command::Acme(command) => self.apply_acme(command, &mut change),
             Command::If(conditional) => self.apply_if(*conditional, None, change.touched),
+            Command::Site(command) => self.apply_site(*command, None, change.touched),
             Command::Noted(command, note) => match *command {
+                Command::Site(command) => self.apply_site(*command, Some(note), change.touched),
                 Command::If(conditional) => self.apply_if(*conditional, Some(note), change.touched),
                 command => {
                     // A note is applied after the inner command, because a new version in the

@@ -2,7 +2,7 @@
 //!
 //! The bytes depend on the state only: two replicas at the same index write the same bytes. Only
 //! rows are written; indexes over them are rebuilt. The history, the details of rows and the
-//! lock delays follow them. Only the newest format is written; `stored` lists the parts that the others lack.
+//! lock delays follow them. `stored` lists the parts that earlier formats lack.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -29,12 +29,12 @@ use crate::stored::checkpoint_parts::{OLDEST_FORMAT, Part};
 use crate::table::stored::OneValue;
 use crate::table::{
     AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable,
-    DecisionRow, KvKey, LockDelay, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows,
-    SlotTable, Staged, TableIndexes, Tombstones, folded,
+    DecisionRow, KvKey, LockDelay, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SiteRow,
+    SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, which is [`CommonRows`] and each [`Part`].
-const FORMAT: u8 = 13;
+const FORMAT: u8 = 14;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 /// In place of the index after which short-lived keys are forgotten. Something must stand there,
@@ -403,7 +403,8 @@ impl Registry {
     /// # Errors
     /// When writing fails.
     pub fn write_agreed_state(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
-        to.write_all(&[FORMAT])?;
+        let has_sites = !self.sites.is_empty();
+        to.write_all(&[if has_sites { FORMAT } else { Part::Acme as u8 }])?;
         postcard::to_io(&CommonRows::of(self), &mut to)?;
 
         // In the order of `Part`.
@@ -421,6 +422,9 @@ impl Registry {
             ),
         );
         postcard::to_io(&parts, &mut to)?;
+        if has_sites {
+            postcard::to_io(&Vec::from_iter(&self.sites), &mut to)?;
+        }
         Ok(())
     }
 
@@ -517,6 +521,10 @@ impl Registry {
                 let rows = value.rows().map_err(CheckpointError::Inconsistent)?;
                 registry.acme.insert(edge, rows);
             }
+        }
+        if Part::Sites.is_in(format) {
+            let rows: Vec<(Text, SiteRow)> = from.value()??;
+            registry.sites = rows.into_iter().collect();
         }
 
         // The history is optional in every format, and one of an unknown format is ignored.

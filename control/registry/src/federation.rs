@@ -64,7 +64,9 @@ impl Registry {
         self.config.rows.values().flat_map(denials)
     }
 
-    fn intentions_entry(&self, destination: &str) -> Option<&ServiceIntentions> {
+    /// The intentions of a service, without those for every destination.
+    #[must_use]
+    pub fn intentions_entry(&self, destination: &str) -> Option<&ServiceIntentions> {
         if let ConfigEntry::Intentions(entry) = &*self.config(INTENTIONS, destination)?.entry {
             Some(entry)
         } else {
@@ -129,6 +131,7 @@ impl Registry {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            | Command::Site(_)
             | Command::If(_)
             | Command::Noted(..) => Vec::new(),
         };
@@ -234,8 +237,16 @@ impl Registry {
             action: Some(Action::Deny),
             ..SourceIntention::default()
         });
-        entry.normalise();
+        self.put_intentions(entry, change)
+    }
 
+    /// Writes the intentions of a service, whatever is stored.
+    pub(crate) fn put_intentions(
+        &mut self,
+        mut entry: ServiceIntentions,
+        change: &mut Change<'_>,
+    ) -> Result<(), String> {
+        entry.normalise();
         let body = serde_json::to_string(&ConfigEntry::Intentions(Box::new(entry)))
             .map_err(|error| error.to_string())?;
         match self.set_config(body.into(), None, change) {

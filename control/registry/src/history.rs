@@ -166,6 +166,7 @@ impl Registry {
             | Command::Release(..)
             | Command::Bridge(..)
             | Command::Acme(..)
+            | Command::Site(_)
             | Command::If(_)
             | Command::Noted(..) => Vec::new(),
         }

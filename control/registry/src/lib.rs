@@ -81,6 +81,7 @@ mod row;
 mod row_change;
 pub mod service_copy;
 mod session;
+mod site;
 mod size;
 mod slot;
 pub mod snapshot;
@@ -104,8 +105,9 @@ pub use command::{
     LedgerEntry, LedgerPage, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
     NodeUpdate, Note, OLDEST_COMMANDS, Outcome, PIECE_MAX, Piece, Premise, PrimaryRow, Prune,
     QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, Release,
-    ReleaseCommand, Replicate, RestoreCommand, Restoring, RowVerb, Subject, Tally, TxnFault, TxnOp,
-    TxnOutcome, TxnRow, Write, commands_needed, entry_beginning, known_entry,
+    ReleaseCommand, Replicate, RestoreCommand, Restoring, RowVerb, SiteCommand, SiteWrite, Subject,
+    Tally, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, commands_needed, entry_beginning,
+    known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -123,7 +125,7 @@ pub use state::Registry;
 pub use stored::OLDEST_PEER;
 pub use table::{
     AcmeRows, AutopilotRow, BridgeBoard, BridgeRow, ConfigRow, Content, DecisionRow, Federation,
-    LockDelay, QueryRow, ServiceRow, Spool, StoredPiece, Version,
+    LockDelay, QueryRow, ServiceRow, SiteRow, Spool, StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};
 pub use topic_size::is_many;

@@ -8,6 +8,8 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::Serialize;
 
+use callboard_proto::site::SiteChange;
+
 use crate::command::{
     AclCommand, AcmeCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand,
     Registration, ReleaseCommand, RowVerb, TxnOp, Write,
@@ -52,6 +54,11 @@ impl SizeMeter {
                 encoded(&of_ca.account) + of_ca.hosts.values().map(encoded).sum::<u64>()
             });
             sizes.sum()
+        });
+        track(bytes, &mut seen.sites, &now.sites, |row| {
+            // Encoding all revisions would make each report of a host slow.
+            let texts = row.site.revisions.iter().map(|it| it.text.len() as u64);
+            ROW_OVERHEAD + texts.sum::<u64>()
         });
         *bytes
     }
@@ -134,6 +141,8 @@ impl Registry {
             Command::Release(ReleaseCommand::Put(release)) => {
                 self.release(release.service.as_str()).is_none()
             }
+            // Hosts must get their tokens at the quota too.
+            Command::Site(command) => matches!(command.change, SiteChange::Revise(..)),
             // Certificates must be renewed at the quota too.
             Command::Acme(AcmeCommand::Set { edge, .. }) => self.acme(edge).is_none(),
             Command::Acme(AcmeCommand::Put { edge, write }) => self

@@ -14,7 +14,7 @@ use crate::row::{CheckRow, InstanceRow};
 use crate::table::{
     AclTables, AcmeRows, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
     DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable, QueryTable, RecentKeys,
-    ReleaseTable, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    ReleaseTable, ServiceRow, SiteRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -61,6 +61,8 @@ pub struct Registry {
     pub(crate) bridge: Option<Arc<BridgeRow>>,
     /// By the name of the edges.
     pub(crate) acme: OrdMap<Text, AcmeRows>,
+    /// By the name of the datacenter.
+    pub(crate) sites: OrdMap<Text, SiteRow>,
     pub(crate) history: HistoryTable,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.

@@ -49,6 +49,8 @@ pub enum Topic {
     Bridge,
     /// What the edges with this name share to get certificates.
     Acme(Text),
+    /// The site of any datacenter. No reader waits on them.
+    Sites,
     /// The limits of the history, or versions that were removed.
     History,
     /// Every key with a prefix. Readers wait on it; writes report [`Topic::Key`].

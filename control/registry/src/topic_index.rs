@@ -28,6 +28,7 @@ impl Registry {
             Topic::Acme(edge) => self.acme_index(edge),
             Topic::Node(_)
             | Topic::CaSerial
+            | Topic::Sites
             | Topic::Autopilot
             | Topic::Decisions
             | Topic::LockDelays

@@ -74,6 +74,7 @@ impl Registry {
             | Topic::Primary
             | Topic::Bridge
             | Topic::Acme(_)
+            | Topic::Sites
             | Topic::History => 0,
         }
     }

@@ -144,6 +144,7 @@ pub(crate) fn shown(config: &Config) -> Value {
         "CheckOutputMaxSize": config.check_output_max,
         "TranslateWANAddrs": config.http.translate_addresses,
         "SnapshotDirectory": config.snapshots.as_ref().map(|schedule| &schedule.directory),
+        "AutoEncryptAllowTLS": config.auto_encrypt.issues,
         "AuditLogPath": config.audit_log.as_ref().map(|file| &file.path),
         "Services": config.definitions.len(),
         "ACLTokenPersistence": config.acl.token_persistence,

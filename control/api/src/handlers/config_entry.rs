@@ -140,10 +140,15 @@ async fn set(call: &Call<'_>, entry: &ConfigEntry, cas: Option<Index>) -> Result
 }
 
 pub(super) fn set_command(entry: &ConfigEntry, cas: Option<Index>) -> Command {
-    let body = String::from_utf8_lossy(&encode(entry, false))
-        .as_ref()
-        .into();
+    let body = body_of(entry);
     Command::ConfigSet { body, cas }
+}
+
+/// The canonical JSON of an entry, as the registry stores it.
+pub(super) fn body_of(entry: &ConfigEntry) -> Text {
+    String::from_utf8_lossy(&encode(entry, false))
+        .as_ref()
+        .into()
 }
 
 /// Checks an entry by itself.

@@ -11,8 +11,9 @@ use callboard_common::responses::config_plan::{
     ConfigObstacle, ConfigPlan, ConfigStep, WANTED_BYTES_MAX,
 };
 use callboard_node::catalog::entry_order::kind_order;
-use callboard_proto::config_entry::{ConfigEntry, EntryKind};
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceIntentions};
 use callboard_proto::hcl::check_json_size;
+use callboard_proto::site;
 use callboard_proto::text::clip;
 use callboard_registry::{ChangedTopics, Command, ConfigRow, Outcome, Registry};
 
@@ -58,10 +59,11 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
     let registry = call.api.cluster.registry();
     let mut listed = BTreeSet::new();
     let mut changes = Vec::new();
+    let site_calls = registry.site_calls();
 
     for (position, value) in list(body)?.into_iter().enumerate() {
         let refused = |reason| Failure::BadRequest(format!("Entry {position}: {reason}"));
-        let entry = ConfigEntry::decode(value.to_string().as_bytes())
+        let mut entry = ConfigEntry::decode(value.to_string().as_bytes())
             .map_err(|error| refused(error.to_string()))?;
         if let Some((resource, name, level)) = reading(entry.kind(), entry.name()) {
             access.permit(resource, name, level)?;
@@ -72,6 +74,7 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
             ));
         }
 
+        keep_site_callers(&mut entry, &registry, &site_calls);
         let stored = registry.config(entry.kind(), entry.name());
         if stored.is_none_or(|row| *row.entry != entry) {
             changes.push(Change::Write(entry, stored));
@@ -80,10 +83,16 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
 
     let mut kept = Vec::new();
     for row in readable(&registry, access).filter(|row| !listed.contains(&key(&row.entry))) {
-        if call.is_on("prune") {
-            changes.push(Change::Delete(row));
-        } else {
+        let rest = needed_by_site(&row.entry, &registry, &site_calls);
+        if rest.as_ref() == Some(&*row.entry) {
+            continue;
+        }
+        if !call.is_on("prune") {
             kept.push(format!("{}/{}", row.entry.kind(), row.entry.name()));
+        } else if let Some(rest) = rest {
+            changes.push(Change::Write(rest, Some(row)));
+        } else {
+            changes.push(Change::Delete(row));
         }
     }
     changes.sort_by_cached_key(Change::position);
@@ -104,6 +113,44 @@ fn plan(call: &Call<'_>, access: &Access, body: &[u8]) -> Result<ConfigPlan, Fai
         in_valid_order(call, Registry::clone(&registry), &changes)?
     };
     Ok(ConfigPlan { steps, kept })
+}
+
+/// Adds the stored intentions that a site needs, unless the entry decides about their callers itself.
+/// The files of rules do not have them, and must not cut the services of the site off.
+fn keep_site_callers(entry: &mut ConfigEntry, registry: &Registry, calls: &BTreeSet<site::Call>) {
+    let ConfigEntry::Intentions(wanted) = entry else {
+        return;
+    };
+    let stored = registry.intentions_entry(&wanted.name);
+
+    for source in stored.into_iter().flat_map(|stored| &stored.sources) {
+        let call = site::Call {
+            caller: source.name.to_ascii_lowercase(),
+            service: wanted.name.to_ascii_lowercase(),
+        };
+        let mut named = wanted.sources.iter();
+        if calls.contains(&call) && !named.any(|it| it.name.eq_ignore_ascii_case(&call.caller)) {
+            wanted.sources.push(source.clone());
+            wanted.normalise();
+        }
+    }
+}
+
+/// What a site needs of an entry without a file; `None` if it needs nothing.
+fn needed_by_site(
+    stored: &ConfigEntry,
+    registry: &Registry,
+    calls: &BTreeSet<site::Call>,
+) -> Option<ConfigEntry> {
+    let ConfigEntry::Intentions(stored) = stored else {
+        return None;
+    };
+    let mut rest = ConfigEntry::Intentions(Box::new(ServiceIntentions {
+        sources: Vec::new(),
+        ..ServiceIntentions::clone(stored)
+    }));
+    keep_site_callers(&mut rest, registry, calls);
+    matches!(&rest, ConfigEntry::Intentions(it) if !it.sources.is_empty()).then_some(rest)
 }
 
 fn list(body: &[u8]) -> Result<Vec<serde_json::Value>, Failure> {

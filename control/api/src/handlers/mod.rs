@@ -24,6 +24,7 @@ pub(crate) mod query;
 pub(crate) mod release;
 pub(crate) mod resolve;
 pub(crate) mod session;
+pub(crate) mod site;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod traffic;

@@ -108,7 +108,7 @@ mod tests {
     /// Who responds at the leader, a follower, a read replica without and with access control, and
     /// a client agent: `H` is that node, `L` the leader, `S` any server. The first line whose
     /// path begins that of a route applies.
-    const EXPECTED: [(&str, &str, &str); 19] = [
+    const EXPECTED: [(&str, &str, &str); 21] = [
         // The path, reads, writes.
         ("/v1/agent/connect/", "HHHLL", "HHHLL"),
         ("/v1/agent/", "HHHHH", "HHHHH"),
@@ -123,6 +123,8 @@ mod tests {
         ("/v1/operator/datacenters", "HHLLS", "HHLLL"),
         ("/v1/operator/snapshots", "HLLLS", ""),
         ("/v1/release/", "HLLLS", "HLLLL"),
+        ("/v1/site/status/", "HHHHS", ""),
+        ("/v1/site/", "HLLLS", "HLLLL"),
         ("/v1/snapshot", "HHHHL", "HHLLL"),
         ("/v1/status/", "HHHHH", ""),
         ("/v1/traffic", "HLLLS", "HLLLL"),

@@ -144,6 +144,7 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
         | Command::Release(_)
         | Command::Bridge(_)
         | Command::Acme(_)
+        | Command::Site(_)
         | Command::If(_)
         | Command::Noted(..) => Err(Failure::Forbidden(
             "Permission denied: a client agent sends such writes as HTTP requests".to_owned(),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use crate::handlers::{
     acl, acme, agent, catalog, changes, config_entry, config_plan, connect, coordinate, decisions,
     enforcement, event, gateway, health, history, kv, operator, problems, prometheus, query,
-    release, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    release, resolve, session, site, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::response::reply;
 use crate::route::schema::schema_of;
@@ -51,6 +51,7 @@ static FAMILIES: &[&[Route]] = &[
     coordinate::ROUTES,
     decisions::ROUTES,
     acme::ROUTES,
+    site::ROUTES,
     event::ROUTES,
     gateway::ROUTES,
     health::ROUTES,

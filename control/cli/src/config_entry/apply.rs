@@ -171,7 +171,10 @@ fn show(plan: &ConfigPlan, directory: &Directory) -> Result<(), Failure> {
         .filter(|step| step.after.is_none())
         .count();
     let changed = plan.steps.iter().filter(|step| !step.interim).count() - created - deleted;
-    let unchanged = directory.entries.len() - created - changed;
+    // An entry without a file is changed, and not deleted, if a site needs a part of it.
+    let has_file = |step: &&ConfigStep| directory.file_of(&step.kind, &step.name).is_some();
+    let written = plan.steps.iter().filter(|step| !step.interim);
+    let unchanged = directory.entries.len() - written.filter(has_file).count();
     print_line(format!(
         "{created} to create, {changed} to change, {deleted} to delete, {unchanged} unchanged"
     ))?;

@@ -114,6 +114,7 @@ fn may_take_long(command: &Command) -> bool {
         | Command::KvDeletePrefix { .. }
         | Command::Restore(_)
         | Command::If(_)
+        | Command::Site(_)
         | Command::Txn(_)
         | Command::KeepAddresses(MeshWrite::Txn(_)) => true,
         Command::Register(_)

@@ -42,6 +42,7 @@ impl<'a> LocalWrite<'a> {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            | Command::Site(_)
             | Command::If(_)
             | Command::Noted(..) => None,
         }

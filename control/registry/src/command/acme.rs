@@ -29,27 +29,7 @@ pub enum AcmeCommand {
         /// The name of the edges.
         edge: Text,
         /// The change.
-        #[serde(with = "with_names")]
+        #[serde(with = "super::with_names")]
         write: Box<RowWrite>,
     },
-}
-
-/// Writes a value as JSON inside the log's positional format, so that it can get further fields.
-mod with_names {
-    use serde::de::DeserializeOwned;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
-
-    pub(super) fn serialize<S: Serializer>(
-        value: &impl Serialize,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&serde_json::to_string(value).map_err(ser::Error::custom)?)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>, T: DeserializeOwned>(
-        from: D,
-    ) -> Result<T, D::Error> {
-        serde_json::from_str(&String::deserialize(from)?)
-            .map_err(|_quotes_keys| de::Error::custom("invalid row of ACME"))
-    }
 }

@@ -22,8 +22,10 @@ mod registration;
 mod release;
 mod restore;
 mod service_release;
+mod site;
 mod txn;
 pub(crate) mod value_bytes;
+pub(crate) mod with_names;
 mod write;
 
 pub use acl::{AclCommand, AclRefusal, NewTokens, Write};
@@ -46,5 +48,6 @@ pub use release::{
 };
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand, Restoring};
 pub use service_release::{Decision, Figures, Release, ReleaseCommand, Tally};
+pub use site::{SiteCommand, SiteWrite};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 pub use write::Command;

@@ -59,7 +59,8 @@ fn number(command: &Command) -> Option<u32> {
         Command::Restore(RestoreCommand::Begin { .. }) => Some(NEWEST_COMMANDS),
         Command::Restore(RestoreCommand::FinishKeeping { .. })
         | Command::Acme(AcmeCommand::Put { .. })
-        | Command::If(_) => Some(9),
+        | Command::If(_)
+        | Command::Site(_) => Some(9),
         Command::Acl(AclCommand::WithSecrets { .. })
         | Command::Decide(_)
         | Command::KeepAddresses(_)

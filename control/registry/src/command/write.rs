@@ -24,6 +24,7 @@ use super::query::QueryCommand;
 use super::registration::{Missing, Prune, Registration};
 use super::restore::RestoreCommand;
 use super::service_release::ReleaseCommand;
+use super::site::SiteCommand;
 use super::txn::{RowVerb, TxnOp};
 use crate::row::{DetailList, HasRows};
 
@@ -151,6 +152,8 @@ pub enum Command {
     Acme(AcmeCommand),
     /// Applies a write only if its premise holds.
     If(Box<Conditional>),
+    /// Changes the site of a datacenter, with its intentions and tokens.
+    Site(Box<SiteCommand>),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
     /// must stay the last.
     #[serde(skip)]
@@ -243,6 +246,7 @@ impl Command {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            | Command::Site(_)
             // It keeps the addresses when it is applied.
             | Command::If(_)
             | Command::Noted(..) => false,
@@ -287,6 +291,7 @@ impl Command {
             | Command::Release(_)
             | Command::Bridge(_)
             | Command::Acme(_)
+            | Command::Site(_)
             | Command::If(_)) => return other,
         })
     }

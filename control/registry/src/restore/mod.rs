@@ -9,7 +9,9 @@
 //! | `steps` | receiving the state in pieces, and replacing the present one |
 //! | `credentials` | keeping tokens, revocations, the CA and the certificates of edges |
 //! | `processes` | keeping running instances, sessions and locks |
+//! | `sites` | keeping what the hosts run, and the intentions for it |
 
 mod credentials;
 mod processes;
+mod sites;
 mod steps;

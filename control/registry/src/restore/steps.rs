@@ -77,6 +77,7 @@ impl Registry {
         };
         self.keep_credentials(present, how, &mut change)?;
         self.keep_processes(present, how.is_own, &mut change);
+        self.keep_sites(present, how.is_own, &mut change)?;
 
         self.rise_above(present);
         self.keep_federation(present, id, how.revives)?;
@@ -114,6 +115,9 @@ impl Registry {
         }
         for edge in self.acme.clone().keys() {
             self.acme[edge].modified = at;
+        }
+        for datacenter in self.sites.clone().keys() {
+            self.sites[datacenter].modified = at;
         }
 
         // Every other read has the index of a table, so all of these rise.

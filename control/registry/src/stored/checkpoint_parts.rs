@@ -1,4 +1,4 @@
-//! The checkpoint formats 6 to 13. Each is the one before it, with one more part at its end.
+//! The checkpoint formats 6 to 14. Each is the one before it, with one more part at its end.
 //!
 //! Up to 0.8.0, a node wrote the oldest format that had room for its registry.
 
@@ -22,6 +22,9 @@ pub(crate) enum Part {
     Bridge = 12,
     /// What edges share for ACME.
     Acme = 13,
+    /// The sites. A registry without one is written in the format before, which servers of 0.8.0
+    /// read during an upgrade.
+    Sites = 14,
 }
 
 impl Part {

@@ -204,6 +204,28 @@ pub(super) const ROWS: &[Row] = &[
         "",
         Write(r#"'service:write' on "web""#),
     ),
+    // The site. A host needs no permission for its own part, but its node identity.
+    (
+        "PUT",
+        "/v1/site/file/dc1?cas=0",
+        r#"{"Text": "hosts.h1 = '::1'"}"#,
+        Write("'site:write'"),
+    ),
+    ("GET", "/v1/site/file/dc1", "", Read("'site:read'")),
+    ("GET", "/v1/site/host/dc1?host=h1", "", Write("'acl:write'")),
+    (
+        "PUT",
+        "/v1/site/host/dc1?host=h1",
+        "{}",
+        Write("'acl:write'"),
+    ),
+    (
+        "POST",
+        "/v1/site/invitation/dc1?host=h1",
+        "",
+        Write("'acl:write'"),
+    ),
+    ("GET", "/v1/site/status/dc1", "", KnownToken),
     // Traffic summaries.
     (
         "PUT",

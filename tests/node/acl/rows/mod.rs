@@ -35,6 +35,11 @@ pub(crate) const EXEMPT: &[(&str, &str, &str)] = &[
         "deletes the caller's own token if a login created it",
     ),
     (
+        "POST",
+        "/v1/site/join/{datacenter}",
+        "the token must be the invitation of that host",
+    ),
+    (
         "GET",
         "/v1/acl/token/self",
         "a token can always read itself",

@@ -217,6 +217,22 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/acme/challenges/in", "", Index),
     ("PUT", "/v1/acme/renew/in?host=a.test", "", Never),
     ("DELETE", "/v1/acme/state/in", "", Never),
+    (
+        "PUT",
+        "/v1/site/file/dc1?cas=0",
+        r#"{"Text": "hosts.h1 = '::1'\nservices.app = { hosts = ['h1'], command = 'app' }"}"#,
+        Never,
+    ),
+    ("GET", "/v1/site/file/dc1", "", Never),
+    ("GET", "/v1/site/host/dc1?host=h1", "", Never),
+    (
+        "PUT",
+        "/v1/site/host/dc1?host=h1",
+        r#"{"Units": {"app": {}}}"#,
+        Never,
+    ),
+    ("GET", "/v1/site/status/dc1", "", Never),
+    ("POST", "/v1/site/invitation/dc1?host=h1", "", Never),
     ("PUT", "/v1/event/fire/e", "", Never),
     ("GET", "/v1/event/list", "", Index),
     ("GET", "/v1/resolve/web", "", Never),
@@ -318,6 +334,10 @@ pub(super) const LEFT_OUT: &[(&str, &str)] = &[
     (
         "POST /v1/acl/login",
         "needs a signed identity; answers with a token, as PUT /v1/acl/token",
+    ),
+    (
+        "POST /v1/site/join/{datacenter}",
+        "needs the token of an invitation; answers with two secrets",
     ),
     (
         "PUT /v1/snapshot/check",
