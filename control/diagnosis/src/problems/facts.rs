@@ -22,7 +22,7 @@ use super::catalog::CatalogHealth;
 use super::member::Member;
 use super::read_quorum::read_quorum;
 use super::read_result::{ReadResult, Source};
-use super::{datacenters, releases, settings};
+use super::{datacenters, releases, settings, site};
 use crate::traffic::TrafficReport;
 
 /// How long an election may take. One that ends within this time is no problem.
@@ -63,6 +63,8 @@ pub struct Facts {
     pub(super) entries: Vec<ReadResult<Vec<ConfigEntry>>>,
     /// The rules that instances do not enforce; none without a leader that reports them.
     pub(super) enforcement: Option<ReadResult<Vec<Enforcement>>>,
+    /// How far the hosts follow their site; none without a leader that reports it.
+    pub(super) site: Option<site::SiteFacts>,
     /// The roots of the service mesh.
     pub(super) roots: ReadResult<CaRoots>,
     /// The certificates that the contacted node presents, by address. Only a caller over the
@@ -145,6 +147,11 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
     } else {
         None
     };
+    let settings: Option<&NodeSettings> = node.value();
+    let site = match settings.filter(|_| has_leader) {
+        Some(own) => site::read(api, &own.config.datacenter, datacenters.as_ref()).await?,
+        None => None,
+    };
     let served_elsewhere = catalog.served_elsewhere(api).await?;
     let reported = traffic.as_ref().and_then(ReadResult::value);
     if let Some(reported) = reported {
@@ -169,6 +176,7 @@ pub async fn gather<S: Source>(api: &S, catalog: Option<CatalogHealth>) -> Resul
         bridge,
         entries,
         enforcement,
+        site,
         certificates: Vec::new(),
     })
 }

@@ -14,7 +14,7 @@ use super::read_result::ReadResult;
 use super::report::{Report, Server};
 use super::{
     bridge, calls, clocks, containers, datacenters, edges, enforcement, processes, quorum, refused,
-    releases, services, settings, states, story, upkeep,
+    releases, services, settings, site, states, story, upkeep,
 };
 
 /// Builds the status report from what was read about the cluster: a summary, and its problems in
@@ -54,6 +54,10 @@ pub fn judge(facts: &Facts) -> Report {
     }
     services::judge_checks(&mut report, facts);
     enforcement::judge(&mut report, facts);
+    if let Some(site) = &facts.site {
+        let members = facts.members.value().map(Vec::as_slice);
+        site::judge(&mut report, site, members.unwrap_or_default());
+    }
     if let Some(result) = &facts.releases {
         releases::judge(&mut report, result);
     }
@@ -284,6 +288,7 @@ mod tests {
             bridge: None,
             entries: Vec::new(),
             enforcement: None,
+            site: None,
             roots: ReadResult::Failed("off".into()),
             certificates: Vec::new(),
         }

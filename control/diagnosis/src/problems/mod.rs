@@ -31,6 +31,7 @@ mod releases;
 mod report;
 mod services;
 mod settings;
+mod site;
 mod state;
 mod states;
 mod story;

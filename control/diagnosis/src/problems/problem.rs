@@ -96,6 +96,8 @@ pub enum Kind {
     UnprovenVersion,
     /// A container with labels is not registered.
     Container,
+    /// A host differs from the description of its site, or a service of it does not run.
+    Site,
     /// A setting is accepted, but does not do what it was meant to.
     Setting,
     /// A part of the state cannot be read.
@@ -104,7 +106,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 33] = [
+    pub const ALL: [Kind; 34] = [
         Kind::Leader,
         Kind::Quorum,
         Kind::Split,
@@ -136,6 +138,7 @@ impl Kind {
         Kind::Maintenance,
         Kind::UnprovenVersion,
         Kind::Container,
+        Kind::Site,
         Kind::Setting,
         Kind::Unreadable,
     ];
@@ -146,6 +149,7 @@ impl Kind {
             Kind::ServiceDown
             | Kind::Check
             | Kind::Container
+            | Kind::Site
             | Kind::OpenPort
             | Kind::Unenforced
             | Kind::Maintenance
