@@ -40,7 +40,7 @@ fn a_host_that_cannot_work_is_refused_with_the_reason() {
             2,
             "the loopback address 127.0.0.1",
         ),
-        ("-server s1=192.0.2.1", 0, "callboard init -client"),
+        ("-server s1=192.0.2.1", 0, "callboard site apply"),
         ("-client s1=192.0.2.1", 5, "is the address of s1"),
         ("-client S1=192.0.2.9", 5, "cluster/s1 exists"),
         ("-client s1=2001:db8::1", 2, "another IP version"),
@@ -50,123 +50,13 @@ fn a_host_that_cannot_work_is_refused_with_the_reason() {
             "-client is repeated",
         ),
         (
-            "-client s1=192.0.2.9 -service web=80 -service db=81",
-            2,
-            "-service is repeated",
-        ),
-        ("-client s1=192.0.2.9 -service web", 2, "such as web=8080"),
-        ("-client s1=192.0.2.9 -service web=8500", 2, "another use"),
-        (
-            "-client s1=192.0.2.9 -service web=80 -upstream db=80",
-            2,
-            "another use",
-        ),
-        (
-            "-client s1=192.0.2.9 -service web=80 -upstream db=81 -upstream db=82",
-            2,
-            "db twice",
-        ),
-        ("-client s1=192.0.2.9 -upstream db=81", 2, "-service"),
-        (
             "-client s1=192.0.2.9 -datacenter dc2",
             2,
             "cannot be used with",
         ),
-        (
-            "-server s1=192.0.2.1 -service web=80 new",
-            2,
-            "cannot be used with",
-        ),
-    ] {
-        check(folder.path(), line, code, part);
-    }
-}
-
-#[test]
-fn a_service_or_removal_that_cannot_work_is_refused_with_the_reason() {
-    let folder = tempfile::tempdir().unwrap();
-    check(folder.path(), "-server s1=192.0.2.1", 0, "Created");
-    for (line, code, part) in [
-        ("-host s1", 2, "needs -service, -edge or -remove"),
-        ("-host s2 -service web -- app", 3, "no host s2; known: s1"),
-        ("-service web -- app", 2, "-host"),
-        ("-host s1 -service web", 2, "web has no command"),
-        ("-host s1 -service web=8501 -- app", 2, "another use"),
-        ("-host s1 -edge -acme example.com", 2, "an email address"),
-        (
-            "-host s1 -service web -public 8501 -- app",
-            2,
-            "another use",
-        ),
-        (
-            "-host s1 -service web -worker -public 80 -- app",
-            2,
-            "cannot be used with",
-        ),
-        (
-            "-host s1 -service web -workdir srv -- app",
-            2,
-            "begin with /",
-        ),
-        (
-            "-host s1 -service web -- app 'a\nUser=root'",
-            2,
-            "control character",
-        ),
-        (
-            "-host s1 -service web -upstream db -upstream db -- app",
-            2,
-            "db twice",
-        ),
-        (
-            "-client h=192.0.2.9 -service web -- node app",
-            2,
-            "add the host first",
-        ),
-        (
-            "-client h=192.0.2.9 -service web -- app",
-            2,
-            "add the host first",
-        ),
-        (
-            "-client h=192.0.2.9 -service web=80 -worker",
-            2,
-            "cannot be used with",
-        ),
-        (
-            "-client h=192.0.2.1 -service web=80",
-            5,
-            "init -host s1 -service",
-        ),
-        (
-            "-server s2=192.0.2.2",
-            5,
-            "run the command in its directory",
-        ),
         ("-remove", 2, "-host"),
+        ("-host s1", 2, "-remove"),
         ("-remove -host s1", 2, "no server left"),
-        ("-remove -host s1 -service web", 3, "s1 has no service web"),
-    ] {
-        check(folder.path(), line, code, part);
-    }
-}
-
-#[test]
-fn an_edge_that_cannot_work_is_refused_with_the_reason() {
-    let folder = tempfile::tempdir().unwrap();
-    check(folder.path(), "-server s1=192.0.2.1", 0, "Created");
-    for (line, code, part) in [
-        ("-edge", 2, "-host"),
-        ("-host s1 -service web -route a=web -- app", 2, "-edge"),
-        ("-host s1 -edge -route web", 2, "HOST[/PATH]=SERVICE"),
-        ("-host s1 -edge -route :8501=db", 2, "another use"),
-        ("-host s1 -edge -allow", 2, "-route"),
-        ("-host s1 -edge -cert-dir certs", 2, "begin with /"),
-        ("-host s1 -edge -cert-dir '/a\nUser=root'", 2, "control"),
-        ("-host s1 -edge -upstream db", 2, "cannot be used with"),
-        ("-host s1 -edge -- node app", 2, "runs no command"),
-        ("-host s1 -edge -- --route a=web", 2, "-route belongs"),
-        ("-host s1 -edge -remove", 3, "s1 has no service edge"),
     ] {
         check(folder.path(), line, code, part);
     }

@@ -31,6 +31,7 @@ mod round_trip;
 mod run;
 mod scheduled_snapshots;
 mod shop;
+mod site;
 mod status;
 mod tasks;
 mod terminal;

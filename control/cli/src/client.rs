@@ -98,12 +98,23 @@ impl ClientFlags {
     pub(crate) fn api_at(
         addresses: String,
         ca_file: PathBuf,
+        tls_server_name: Option<String>,
         token: Secret,
     ) -> Result<Api, Failure> {
         let flags = Self {
             http_addr: Some(addresses),
             ca_file: Some(ca_file),
+            tls_server_name,
             token: Some(token),
+            ..Self::default()
+        };
+        Api::new(flags.settings(), &flags)
+    }
+
+    /// The same for the node of this host, without a token.
+    pub(crate) fn local_api() -> Result<Api, Failure> {
+        let flags = Self {
+            http_addr: Some("127.0.0.1:8500".to_owned()),
             ..Self::default()
         };
         Api::new(flags.settings(), &flags)

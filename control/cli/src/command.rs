@@ -8,7 +8,8 @@ use crate::inventory::{checks, events, nodes};
 use crate::{
     acl, calls, catalog, cluster, completion, config_entry, confirm, connect, debug, doctor, event,
     exec, grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, monitor,
-    operator, release, resolve, rtt, services, session, snapshot, status, tls, top, version, watch,
+    operator, release, resolve, rtt, services, session, site, snapshot, status, tls, top, version,
+    watch,
 };
 
 /// Service discovery and client-side load balancing: control node and command line
@@ -22,6 +23,7 @@ use crate::{
 Examples:
   callboard agent -dev       start a node for experiments
   callboard init             create the files of a secure cluster
+  callboard site apply       apply the hosts and services in site.toml
   callboard status           see whether the cluster is healthy
   callboard services list    see what is registered
   callboard doctor           find out what is wrong")]
@@ -106,6 +108,9 @@ enum Command {
     Services(services::Services),
     /// Create, renew and delete sessions
     Session(session::Sessions),
+    /// Describe the hosts and their services in one file, and make the hosts follow it
+    #[command(subcommand)]
+    Site(site::Site),
     /// Save, restore and inspect snapshots of the registry
     Snapshot(snapshot::Snapshot),
     Status(status::Status),
@@ -194,6 +199,7 @@ pub(crate) fn run(
             Command::Rtt(rtt) => rtt::run(rtt).await,
             Command::Services(services) => services::run(services).await,
             Command::Session(session) => session::run(session).await,
+            Command::Site(site) => site::run(site).await,
             Command::Snapshot(snapshot) => snapshot::run(snapshot).await,
             Command::Status(status) => status::run(status).await,
             Command::Tls(command) => tls::run(&command),

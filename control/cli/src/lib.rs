@@ -77,6 +77,7 @@ mod responses;
 mod rtt;
 mod services;
 mod session;
+mod site;
 mod snapshot;
 mod status;
 mod terminal;

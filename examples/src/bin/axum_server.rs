@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env()?;
     let server = serve(listener, app)
         .drain(drain)
-        .register(&client, Service::new("greeter").tags(["axum"]))
+        .register(&client, Service::new("greeter").tags(["axum"]).or_env())
         .start()
         .await?;
     println!(

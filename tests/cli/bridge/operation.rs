@@ -97,14 +97,12 @@ fn init_adds_a_host_before_and_after_the_cutover() {
         export CALLBOARD_HTTP_TOKEN="$(cat cluster/management.token)"
         "$callboard" bridge consul -from 127.0.0.1:9500 -from-token root >/dev/null 2>&1 &
         "$callboard" bridge status
-        "$callboard" init -client h1=192.0.2.2 -service web=80 -upstream db=81 -allow
+        "$callboard" init -client h1=192.0.2.2
         "$callboard" bridge status
-        "$callboard" intention check web db
         "$callboard" bridge cutover
-        "$callboard" init -client h2=192.0.2.3 -service shop=80 -upstream db=81 -allow
+        "$callboard" init -client h2=192.0.2.3
         # This Consul knows neither node identities nor templates.
         "$callboard" bridge status | grep '0 conflicts, 2 refused'
-        "$consul" intention check -http-addr 127.0.0.1:9500 -token root shop db
         "$callboard" bridge finish
     "#;
     let folder = tempfile::tempdir().unwrap();

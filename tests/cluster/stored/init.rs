@@ -1,4 +1,4 @@
-//! `init` goes on with the directory, and the applications, of a released `init`.
+//! `init` goes on with the directory of a released `init`, and `site` with its applications.
 
 use std::ffi::OsString;
 use std::fs;
@@ -13,8 +13,14 @@ use callboard_tests::{binaries, wait};
 
 use crate::default_address::configure;
 
-/// The token of `web`, in the directory of the cluster.
-const TOKEN: &str = "s1/services/web.token";
+const WEB: &str = r#"[services.web]
+hosts = ["s1"]
+command = ["/bin/app"]
+inbound.listen = "0.0.0.0:8080"
+inbound.mesh = false
+port = "auto"
+secrets = ["MODE"]
+"#;
 
 #[test]
 #[ignore = "needs libfaketime, and root for network namespaces: cargo verify"]
@@ -25,19 +31,19 @@ fn the_directory_still_runs_its_cluster_and_knows_its_applications() {
         let _server = site.start_server();
         site.until_done("init -renew");
         site.until_done("init -client h1=10.0.0.2");
-        if !release.is_since("87f10091") {
-            continue;
-        }
 
-        let token = || fs::read_to_string(site.cluster.join(TOKEN)).expect("web has a token");
-        let first_token = token();
-        let other = "init -host s1 -service api -public 8080 -- /bin/app";
-        let said = succeed(&mut site.command(other));
-        assert!(said.contains("web has the port 8080"), "{said}");
-
-        let said = succeed(&mut site.command("init -host s1 -service web -- /bin/app"));
-        assert!(said.contains("no longer gets MODE"), "{said}");
-        assert_eq!(token(), first_token);
+        let file = succeed(&mut site.command("site import ."));
+        assert!(
+            file.starts_with("[hosts]\ns1 = \"10.0.0.1\"\nh1 ="),
+            "{file}"
+        );
+        assert_eq!(file.contains(WEB), release.is_since("87f10091"), "{file}");
+        fs::write(site.cluster.join("site.toml"), file).expect("writing succeeds");
+        site.until_done("init -deploy");
+        site.until_done(
+            "site apply -http-addr https://10.0.0.1:8501 -ca-file consul-agent-ca.pem -token-file \
+             deploy/deploy.token",
+        );
     }
 }
 

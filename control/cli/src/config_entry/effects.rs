@@ -22,7 +22,7 @@ use crate::report_source::{ReadResult, Source as _};
 use crate::resolve::{missing_permission, rule_entries};
 
 /// The warnings are advice. So if they cannot be found, that is said, and the command goes on.
-pub(super) async fn show(api: &Api, plan: &ConfigPlan) {
+pub(crate) async fn show(api: &Api, plan: &ConfigPlan) {
     let (denials, dead_ends) = tokio::join!(of_intentions(api, plan), of_routing(api, plan));
     for (subject, warnings) in [("intentions", denials), ("routes", dead_ends)] {
         match warnings {

@@ -13,3 +13,4 @@ mod lookalike;
 mod requests;
 
 pub(crate) use command::{Config, run};
+pub(crate) use effects::show as show_effects;

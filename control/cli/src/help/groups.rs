@@ -4,7 +4,10 @@ use clap::Command;
 
 /// Each heading, and the names of its commands with the most common first.
 const GROUPS: [(&str, &str); 10] = [
-    ("Set up and run", "agent init validate reload healthcheck"),
+    (
+        "Set up and run",
+        "agent init site validate reload healthcheck",
+    ),
     (
         "Inspect and diagnose",
         "status doctor top calls events monitor info rtt debug",

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use callboard_proto::api::acl::Policy;
 use callboard_proto::bridge::{PARAMETER, Side};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -42,16 +43,25 @@ impl Addition {
         let hint = "files are never overwritten; -remove takes a host out of the cluster. For \
                     anything else, delete the directory and its tokens";
         directory::check_absent(&path).map_err(|failure| failure.hint(hint))?;
-        Ok(Addition::to(cluster.connect().await?, path))
-    }
-
-    /// An addition to a part that may exist.
-    pub(super) fn to(api: Api, path: PathBuf) -> Addition {
-        Addition {
-            api,
+        Ok(Addition {
+            api: cluster.connect().await?,
             path,
             tokens: Vec::new(),
+        })
+    }
+
+    /// Creates a policy. One of its name is left from an earlier run if that failed later, or if its
+    /// directory was deleted.
+    pub(super) async fn policy(&self, policy: Value) -> Result<(), Failure> {
+        let target = Target::new("/v1/acl/policies");
+        let policies: Vec<Policy> = self.api.json("listing the policies", target).await?;
+        if !policies.iter().any(|known| policy["Name"] == *known.name) {
+            let target = Target::new("/v1/acl/policy");
+            self.api
+                .put_json("creating a policy", target, &policy)
+                .await?;
         }
+        Ok(())
     }
 
     /// Plans a token and returns its secret. It is global, because other datacenters check it when
@@ -67,19 +77,11 @@ impl Addition {
         secret
     }
 
-    /// Creates the tokens and the directory, and returns its path.
+    /// Creates the tokens in the cluster, and then the subdirectory with the files that contain them,
+    /// whose path is returned. If a step fails, the tokens are deleted again.
     pub(super) async fn create(
         self,
         files: &[(impl AsRef<Path>, String)],
-    ) -> Result<PathBuf, Failure> {
-        self.commit(|path| directory::write(path, files)).await
-    }
-
-    /// Creates the tokens in the cluster, and then has `write` store the files that contain them in
-    /// the new subdirectory, whose path is returned. If a step fails, the tokens are deleted again.
-    pub(super) async fn commit(
-        self,
-        write: impl FnOnce(&Path) -> Result<(), Failure>,
     ) -> Result<PathBuf, Failure> {
         let mut sent = 0;
         let created = async {
@@ -95,7 +97,7 @@ impl Addition {
                     )
                     .await?;
             }
-            write(&self.path)
+            directory::write(&self.path, files)
         };
         let Err(failure) = created.await else {
             return Ok(self.path);

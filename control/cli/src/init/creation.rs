@@ -100,14 +100,10 @@ Created {folder}, readable only by you:
 {parts}
 1. Copy the directory of each server to its host, and run there:
      sudo sh {first}/install.sh
-     sudo systemctl enable --now callboard
-2. When all servers run, in {folder}:
-     . ./env.sh
-     sh finish.sh
-     callboard doctor
-3. Add services, hosts and monitoring, in {folder}:
-     callboard init -host {first} -service NAME -- COMMAND
-     callboard init -client NAME=ADDRESS
-     callboard init -prometheus"
+2. When all servers run:
+     sh {folder}/finish.sh
+3. Describe the hosts and their services in site.toml, and apply that file:
+     . {folder}/deploy/env.sh
+     callboard site apply"
     )
 }

@@ -23,14 +23,12 @@ pub(super) const MANAGEMENT_TOKEN: &str = "management.token";
 pub(super) const HTTPS_PORT: u16 = 8501;
 pub(super) const GOSSIP_PORT: u16 = 8301;
 pub(super) const LINK_PORT: u16 = 8302;
-/// The ports on which every control node listens.
-pub(super) const NODE_PORTS: [u16; 5] = [8300, GOSSIP_PORT, 8500, HTTPS_PORT, 8600];
 
 /// A server or a client agent.
 #[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) name: String,
-    pub(super) address: IpAddr,
+pub(crate) struct Node {
+    pub(crate) name: String,
+    pub(crate) address: IpAddr,
 }
 
 /// What the directory of a cluster says about it.
@@ -119,27 +117,11 @@ impl Directory {
         self.addresses.contains(&node.address)
     }
 
-    /// The nodes with these names, each once.
-    pub(super) fn hosts(&self, names: &[String]) -> Result<Vec<Node>, Failure> {
-        let known: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
-        if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
-            let text = format!("there is no host {name}; known: {}", known.join(", "));
-            let hint = format!("to add it: callboard init -client {name}=ADDRESS");
-            return Err(Failure::new(Kind::NotFound, text).hint(hint));
-        }
-        let named = self.nodes.iter().filter(|node| names.contains(&node.name));
-        Ok(named.cloned().collect())
-    }
-
     /// A client for these nodes with the management token, whichever cluster the environment names.
     pub(super) fn api_at(&self, addresses: &[IpAddr]) -> Result<Api, Failure> {
-        self.api_with(addresses, &self.management_token)
-    }
-
-    /// The same with another token.
-    pub(super) fn api_with(&self, addresses: &[IpAddr], secret: &str) -> Result<Api, Failure> {
-        let token = Secret(secret.to_owned());
-        ClientFlags::api_at(urls(addresses.iter().copied()), self.path.join(CA), token)
+        let urls = urls(addresses.iter().copied());
+        let token = Secret(self.management_token.clone());
+        ClientFlags::api_at(urls, self.path.join(CA), None, token)
     }
 
     /// A client for the servers, which have accepted the management token.
@@ -157,13 +139,18 @@ impl Directory {
     }
 }
 
+/// The servers and client agents in the directory of a cluster.
+pub(crate) fn nodes_in(folder: &Path) -> Result<Vec<Node>, Failure> {
+    Ok(Directory::read(folder)?.nodes)
+}
+
 /// Whether `init` has created this directory.
 pub(super) fn is_of_a_cluster(folder: &Path) -> bool {
     folder.join(MANAGEMENT_TOKEN).exists() && folder.join(CA).exists()
 }
 
 /// The HTTPS ports of servers, as the value of `-http-addr`.
-pub(super) fn urls(addresses: impl Iterator<Item = IpAddr>) -> String {
+pub(crate) fn urls(addresses: impl Iterator<Item = IpAddr>) -> String {
     addresses
         .map(|address| format!("https://{}", SocketAddr::new(address, HTTPS_PORT)))
         .collect::<Vec<_>>()
@@ -182,7 +169,7 @@ pub(super) fn check_absent(path: &Path) -> Result<(), Failure> {
 }
 
 /// Creates a directory that only its owner can read, with these paths and contents.
-pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Result<(), Failure> {
+pub(crate) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Result<(), Failure> {
     write_atomically(folder, files).map_err(|error| failed("writing", folder, &error))
 }
 
@@ -229,6 +216,6 @@ pub(super) fn read_if_any(path: &Path) -> Result<Option<String>, Failure> {
 }
 
 /// An error of the file system.
-pub(super) fn failed(doing: &str, path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn failed(doing: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::caused_by(Kind::Failed, format!("{doing} {}", path.display()), error)
 }

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use callboard_common::responses::site::NodeTokens;
 use callboard_common::tls::issue::{
     AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate, certificate_for,
 };
@@ -59,7 +60,8 @@ impl Cluster {
         } = self.role_parts(&management_token);
 
         let urls = urls(self.servers.iter().map(|server| server.address));
-        let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
+        let conclude = "[ -e deploy ] || callboard init -deploy \"$PWD\"\n";
+        let mut files = common(&ca, &management_token, dns_token, &urls, &prepare, conclude);
         if !self.names.is_empty() {
             files.push((names::FILE.to_owned(), self.names.text()));
         }
@@ -71,16 +73,15 @@ impl Cluster {
                 .filter(|other| other.name != server.name);
             let server_files = NodeFiles {
                 node: server,
-                names: &self.names,
                 role: Role::Server,
                 datacenter: &self.datacenter,
                 join: others.map(|other| other.address).collect(),
                 gossip_key: &gossip_key,
-                server: server_settings(Some(self.servers.len()), &links),
+                role_settings: server_settings(Some(self.servers.len()), &links),
                 token: &token,
                 dns_token: &dns_token.to_string(),
             }
-            .make(&ca, self.days)?;
+            .make(&ca, &self.names, self.days)?;
             for (name, text) in server_files {
                 files.push((format!("{}/{name}", server.name), text));
             }
@@ -128,66 +129,111 @@ impl Cluster {
 /// What differs between the parts of control nodes.
 pub(super) struct NodeFiles<'a> {
     pub(super) node: &'a Node,
-    /// The further names in its certificate.
-    pub(super) names: &'a Names,
     pub(super) role: Role,
     pub(super) datacenter: &'a str,
     /// The servers that it joins.
     pub(super) join: Vec<IpAddr>,
     pub(super) gossip_key: &'a str,
-    /// The settings that only a server has.
-    pub(super) server: String,
+    /// The settings that only a server has, or only an invited host.
+    pub(super) role_settings: String,
     /// A line of `acl.tokens`.
     pub(super) token: &'a str,
     pub(super) dns_token: &'a str,
 }
 
 impl NodeFiles<'_> {
-    /// Generates the files that install one node, as names with their contents: its configuration,
-    /// a new key with a certificate for `days` days, the CA's certificate, a systemd unit and a
-    /// script.
-    pub(super) fn make(&self, ca: &Issued, days: u32) -> Result<Vec<(String, String)>, Failure> {
-        let issued = issue(
-            self.node,
-            self.names,
-            self.role,
-            self.datacenter,
-            days,
-            ca,
-            None,
-        )?;
+    /// Generates the files that install one node, as names with their contents. It gets a new key,
+    /// and a certificate with these further `names` for `days` days.
+    pub(super) fn make(
+        &self,
+        ca: &Issued,
+        names: &Names,
+        days: u32,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let issued = issue(self.node, names, self.role, self.datacenter, days, ca, None)?;
         let role = self.role.as_str();
+
+        let pair = format!(include_str!("templates/certificate.hcl"), role = role);
+        let mut files = self.installation(&ca.certificate, &pair);
+        files.push((format!("{role}.pem"), issued.certificate));
+        files.push((format!("{role}-key.pem"), issued.key));
+        Ok(files)
+    }
+
+    /// The configuration with the lines that name its `certificate`, the CA's certificate, a systemd
+    /// unit and a script.
+    fn installation(&self, ca: &str, certificate: &str) -> Vec<(String, String)> {
         let others: Vec<_> = self
             .join
             .iter()
             .map(|address| SocketAddr::new(*address, GOSSIP_PORT))
             .collect();
-
         let configuration = format!(
             include_str!("templates/callboard.hcl"),
             name = self.node.name,
             address = self.node.address,
             datacenter = self.datacenter,
-            role = role,
+            certificate = certificate,
             others = json!(others),
             https_port = HTTPS_PORT,
             gossip_key = self.gossip_key,
-            server = self.server,
+            role_settings = self.role_settings,
             token = self.token,
             dns_token = self.dns_token,
         );
 
-        let unit = include_str!("templates/callboard.service");
-        let script = include_str!("templates/install.sh");
-        Ok(vec![
-            ("callboard.hcl".to_owned(), configuration),
-            ("ca.pem".to_owned(), ca.certificate.clone()),
-            (format!("{role}.pem"), issued.certificate),
-            (format!("{role}-key.pem"), issued.key),
-            ("callboard.service".to_owned(), unit.to_owned()),
-            ("install.sh".to_owned(), script.to_owned()),
-        ])
+        let files = [
+            ("callboard.hcl", &*configuration),
+            ("ca.pem", ca),
+            (
+                "callboard.service",
+                include_str!("templates/callboard.service"),
+            ),
+            ("install.sh", include_str!("templates/install.sh")),
+        ];
+        files.map(|(name, text)| (name.into(), text.into())).into()
     }
+}
+
+/// A host that joins with an invitation. Its client agent gets its certificate from the servers, so
+/// the key of the CA is not needed.
+pub(crate) struct InvitedNode<'a> {
+    pub(crate) node: Node,
+    pub(crate) datacenter: &'a str,
+    pub(crate) servers: &'a [IpAddr],
+    pub(crate) gossip_key: &'a str,
+    pub(crate) tokens: &'a NodeTokens,
+}
+
+impl InvitedNode<'_> {
+    /// The files that install it, as names with their contents.
+    pub(crate) fn files(&self, ca: &str) -> Vec<(String, String)> {
+        let files = NodeFiles {
+            node: &self.node,
+            role: Role::Client,
+            datacenter: self.datacenter,
+            join: self.servers.to_vec(),
+            gossip_key: self.gossip_key,
+            role_settings: format!(include_str!("templates/invited.hcl"), self.node.address),
+            token: &agent_setting(&self.tokens.agent),
+            dns_token: &self.tokens.dns,
+        };
+        files.installation(ca, "")
+    }
+}
+
+/// The line of `acl.tokens` for a client agent.
+pub(super) fn agent_setting(secret: &str) -> String {
+    format!("agent              = \"{secret}\"")
+}
+
+/// The script that points the command line at servers, with the token in a file beside it.
+pub(super) fn environment(urls: &str, token_file: &str) -> String {
+    format!(
+        include_str!("templates/env.sh"),
+        urls = urls,
+        token_file = token_file
+    )
 }
 
 /// The settings that only a server has. `founders` is the number of servers that start the cluster
@@ -225,17 +271,20 @@ pub(super) fn new_authority() -> Result<Issued, Failure> {
         .map_err(|error| Failure::caused_by(Kind::Failed, "creating the CA", &error))
 }
 
-/// The files that stay with the operator. `prepare` has the first steps of `finish.sh`.
+/// The files that stay with the operator. `prepare` has the first steps of `finish.sh`, and
+/// `conclude` the last.
 pub(super) fn common(
     ca: &Issued,
     management_token: &str,
     dns_token: Uuid,
     urls: &str,
     prepare: &str,
+    conclude: &str,
 ) -> Vec<(String, String)> {
     let finish = format!(
         include_str!("templates/finish.sh"),
         prepare = prepare,
+        conclude = conclude,
         accessor = Uuid::new_v4(),
         secret = dns_token
     );
@@ -243,10 +292,7 @@ pub(super) fn common(
         (CA, ca.certificate.clone()),
         (CA_KEY, ca.key.clone()),
         (MANAGEMENT_TOKEN, format!("{management_token}\n")),
-        (
-            "env.sh",
-            format!(include_str!("templates/env.sh"), urls = urls),
-        ),
+        ("env.sh", environment(urls, MANAGEMENT_TOKEN)),
         ("finish.sh", finish),
     ];
     files.map(|(name, text)| (name.to_owned(), text)).into()

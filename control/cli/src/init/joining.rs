@@ -18,11 +18,7 @@ pub(super) fn check_address(cluster: &Directory, node: &Node) -> Result<(), Fail
             Kind::Conflict,
             format!("{address} is the address of {}", other.name),
         );
-        return Err(failure.hint(format!(
-            "each control node needs a host of its own; for a service on this one: callboard init \
-             -host {} -service NAME -- COMMAND",
-            other.name
-        )));
+        return Err(failure.hint("each control node needs a host of its own"));
     }
 
     if let Some(local) = cluster
@@ -79,7 +75,7 @@ pub(super) fn dns_token(cluster: &Directory, node: &Node, addition: &mut Additio
 }
 
 /// The key that most members encrypt with. The one in the directory is outdated after a rotation.
-pub(super) async fn gossip_key(api: &Api) -> Result<String, Failure> {
+pub(crate) async fn gossip_key(api: &Api) -> Result<String, Failure> {
     let target = Target::new("/v1/operator/keyring").maybe("local-only", Some("true"));
     let pools: Vec<KeyPool> = api.json("reading the gossip key", target).await?;
     let key = pools

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use callboard_common::private_files;
+use callboard_common::site_file::names::label;
 use callboard_common::tls::issue::{Issued, Role};
 use clap::Args;
 use serde_json::{Value, json};
@@ -30,10 +31,10 @@ const DEFAULT_NAME: &str = "callboard";
 #[group(skip)]
 pub(super) struct Release {
     /// Namespace of the Helm release, for the names in the certificate [default: callboard]
-    #[arg(long, value_name = "NAME", value_parser = names::label, help_heading = names::HEADING)]
+    #[arg(long, value_name = "NAME", value_parser = label, help_heading = names::HEADING)]
     helm_namespace: Option<String>,
     /// Name of the Helm release, or the chart's fullnameOverride [default: callboard]
-    #[arg(long, value_name = "NAME", value_parser = names::label, help_heading = names::HEADING)]
+    #[arg(long, value_name = "NAME", value_parser = label, help_heading = names::HEADING)]
     helm_release: Option<String>,
 }
 
@@ -133,7 +134,7 @@ pub(super) fn create(
 
     let mut names = release.names();
     names.add(added);
-    let mut files = common(&ca, &management, dns, &urls([LOCAL].into_iter()), "");
+    let mut files = common(&ca, &management, dns, &urls([LOCAL].into_iter()), "", "");
     files.push((names::FILE.to_owned(), names.text()));
     files.push((
         SECRET.to_owned(),

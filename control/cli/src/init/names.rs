@@ -80,18 +80,6 @@ impl Names {
     }
 }
 
-/// Names become parts of DNS names, paths and scripts.
-pub(super) fn label(text: &str) -> Result<String, String> {
-    let is_plain = text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    if is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
-        Ok(text.to_ascii_lowercase())
-    } else {
-        Err("a name has 1 to 63 letters, digits and inner hyphens".to_owned())
-    }
-}
-
 /// Parses a name for a certificate. A client could never match a URL or a name with a port.
 fn dns_name(text: &str) -> Result<String, String> {
     if text.parse::<IpAddr>().is_ok() {

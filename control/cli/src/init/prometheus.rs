@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use callboard_proto::api::acl::Policy;
 use serde_json::json;
 
 use super::addition::Addition;
@@ -21,19 +20,17 @@ service_prefix "" { policy = "read" }
 pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
     let mut addition = Addition::begin(cluster, "prometheus").await?;
 
-    // The policy is left from an earlier run if that failed later, or its directory was deleted.
-    let policies: Vec<Policy> = addition
-        .api
-        .json("listing the policies", Target::new("/v1/acl/policies"))
-        .await?;
     let name = format!("{POLICY}-{}", cluster.datacenter);
-    if !policies.iter().any(|policy| policy.name == name) {
-        let policy = json!({"Name": name, "Rules": RULES, "Datacenters": [cluster.datacenter]});
-        addition
-            .api
-            .put_json("creating a policy", Target::new("/v1/acl/policy"), &policy)
-            .await?;
-    }
+    let policy = json!({"Name": name, "Rules": RULES, "Datacenters": [cluster.datacenter]});
+    addition.policy(policy).await?;
+
+    // A host that was invited has its certificate from the CA of the mesh.
+    let target = Target::new("/v1/connect/ca/roots").parameter("pem", true);
+    let roots = addition
+        .api
+        .get("reading the CA of the mesh", target)
+        .await?;
+    let authorities = cluster.ca.certificate.clone() + &String::from_utf8_lossy(&roots.body);
 
     let token = addition.token(
         format!("Prometheus of {}", cluster.datacenter),
@@ -45,7 +42,7 @@ pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
             "alerts.yml",
             include_str!("templates/alerts.yml").to_owned(),
         ),
-        ("callboard-ca.pem", cluster.ca.certificate.clone()),
+        ("callboard-ca.pem", authorities),
         ("callboard.token", token + "\n"),
     ];
 

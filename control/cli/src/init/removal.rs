@@ -1,20 +1,23 @@
-//! `init -remove`: takes a service from its hosts, or hosts out of the cluster, with their tokens.
+//! `init -remove`: takes hosts out of the cluster, with their tokens.
 //!
 //! The files go last, so a removal that fails halfway can be run again.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use callboard_common::responses::site::HostReport;
+use callboard_common::site_file::names::unit_name;
 use callboard_diagnosis::problems::read_quorum;
 use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::site::Site;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::directory::{Directory, Node, failed};
 use super::servers;
-use super::tokens::{self, Holder};
-use super::units::{self, Units, unit_name};
+use super::tokens;
 use crate::client::{Api, Target};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
@@ -25,50 +28,24 @@ use crate::responses::{Member, RaftConfiguration, RaftServer};
 const DEPARTURE_TIME: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Removes a service from these hosts, and prints the next steps.
-pub(super) async fn service(
-    cluster: &Directory,
-    hosts: &[Node],
-    name: &str,
-    consent: &Consent,
-) -> CommandResult {
-    for host in hosts {
-        let services = Units::of(cluster, host).services()?;
-        if !services.iter().any(|service| service == name) {
-            let text = format!("{} has no service {name} from `init -host`", host.name);
-            return Err(Failure::new(Kind::NotFound, text));
-        }
-    }
-    let api = cluster.connect().await?;
-    for host in hosts {
-        check_stopped(&api, host, &[name.to_owned()]).await?;
-    }
-    let question = format!("Remove {name} from {}, with its tokens?", names(hosts));
-    consent.require(&question)?;
-
-    for host in hosts {
-        let holder = Some(Holder::Application(name));
-        tokens::delete(&api, &host.name, &cluster.datacenter, holder).await?;
-        Units::of(cluster, host).remove(name)?;
-        print_line(format!("Removed {name} from {}", host.name))?;
-    }
-    print_line(units::next_steps(cluster, hosts)).map(|()| 0)
-}
-
-/// Removes these hosts one after the other, and prints the next steps.
+/// Removes the hosts with these names one after the other, and prints the next steps.
 pub(super) async fn hosts(
     mut cluster: Directory,
-    hosts: &[Node],
+    wanted: &[String],
     consent: &Consent,
 ) -> CommandResult {
-    let servers = hosts.iter().filter(|host| cluster.is_server(host)).count();
-    if servers == cluster.addresses.len() {
+    let mut servers = cluster.nodes.iter().filter(|node| cluster.is_server(node));
+    if servers.all(|server| wanted.contains(&server.name)) {
         return Err(Failure::usage("the cluster would have no server left")
             .hint("add the new servers first, and wait until they vote"));
     }
+
     let api = cluster.connect().await?;
+    let hosts = &find(&cluster, &api, wanted).await?;
+    let has_server = hosts.iter().any(|host| cluster.is_server(host));
     for host in hosts {
-        check_stopped(&api, host, &Units::of(&cluster, host).services()?).await?;
+        let services = tokens::services(&api, &host.name, &cluster.datacenter).await?;
+        check_stopped(&api, host, &services).await?;
     }
     let ordered = order_of_removal(&api, hosts).await?;
     let question = format!("Remove {} from the cluster, with all tokens?", names(hosts));
@@ -82,10 +59,37 @@ pub(super) async fn hosts(
             servers::update_lists(&cluster, &former)?;
         }
     }
-    if servers > 0 {
+    if has_server {
         servers::report_change(&cluster)?;
     }
     Ok(0)
+}
+
+/// The hosts with these names, each once. One that was invited is not in the directory.
+async fn find(cluster: &Directory, api: &Api, wanted: &[String]) -> Result<Vec<Node>, Failure> {
+    let target = Target::of("/v1/site/file/", &cluster.datacenter);
+    let site: Option<Site> = api.json_if("reading the site", target).await?;
+    let site = site.unwrap_or_default();
+    let members = members(api).await?;
+
+    let mut hosts = Vec::new();
+    for name in BTreeSet::from_iter(wanted) {
+        let own = cluster.nodes.iter().find(|node| node.name == *name);
+        let member = members.iter().find(|member| member.name == *name);
+        let address = (own.map(|node| node.address))
+            .or(member.and_then(|member| member.addr.parse().ok()))
+            .or(site.description.hosts.get(name).copied());
+
+        // The cluster may have forgotten the address of a host that is long gone.
+        let is_gone = site.hosts.contains_key(name);
+        let Some(address) = address.or(is_gone.then_some(Ipv4Addr::UNSPECIFIED.into())) else {
+            let text = format!("there is no host {name}");
+            return Err(Failure::new(Kind::NotFound, text).hint("`callboard members` lists them"));
+        };
+        let name = name.clone();
+        hosts.push(Node { name, address });
+    }
+    Ok(hosts)
 }
 
 fn names(hosts: &[Node]) -> String {
@@ -94,18 +98,15 @@ fn names(hosts: &[Node]) -> String {
 }
 
 /// A sidecar without its token could not tell its callers that it stops.
-async fn check_stopped(api: &Api, host: &Node, services: &[String]) -> Result<(), Failure> {
+async fn check_stopped(api: &Api, host: &Node, services: &BTreeSet<String>) -> Result<(), Failure> {
     for service in services {
         let target = Target::of("/v1/health/service/", service).flag("passing", true);
         let healthy: Vec<ServiceEntry> = api.json("reading the instances", target).await?;
         if healthy.iter().any(|it| it.node.node.as_str() == host.name) {
             let text = format!("{service} still runs on {}", host.name);
-            let units: Vec<_> = services.iter().map(|name| unit_name(name)).collect();
-            return Err(Failure::new(Kind::Conflict, text).hint(format!(
-                "let its calls finish first; on {}: sudo systemctl disable --now {}",
-                host.name,
-                units.join(" ")
-            )));
+            return Err(Failure::new(Kind::Conflict, text).hint(
+                "let its calls finish first: take the host out of site.toml, apply that, and run `callboard site sync` there",
+            ));
         }
     }
     Ok(())
@@ -144,26 +145,44 @@ async fn remove_host(cluster: &Directory, host: &Node) -> Result<(), Failure> {
     let mut others = cluster.addresses.clone();
     others.retain(|address| *address != host.address);
     let api = cluster.api_at(&others)?;
-    take_out(cluster, &api, host).await?;
-    tokens::delete(&api, name, &cluster.datacenter, None).await?;
-
+    let services = tokens::services(&api, name, &cluster.datacenter).await?;
     let part = cluster.part(name);
-    let services = Units::of(cluster, host).services()?;
-    let mut units: Vec<_> = services.iter().map(|name| unit_name(name)).collect();
-    if part.join("sidecar.toml").exists() {
-        units.push("callboard-sidecar".to_owned());
-    }
-    units.push("callboard".to_owned());
-    fs::remove_dir_all(&part).map_err(|error| failed("deleting", &part, &error))?;
+    let is_invited = !cluster.nodes.iter().any(|node| node.name == *name);
 
+    // The directory's CA has not signed the certificate of an invited host, so it cannot be told to
+    // leave. Without its tokens, it can do nothing until it is stopped.
+    if !is_invited || status(&members(&api).await?, name) != Some("alive") {
+        take_out(cluster, &api, host).await?;
+    }
+    tokens::delete(&api, name, &cluster.datacenter).await?;
+    forget_services(cluster, &api, name).await?;
+
+    let mut units: Vec<_> = services.iter().map(|name| unit_name(name)).collect();
+    units.push("callboard".to_owned());
+    if is_invited {
+        print_line(format!("Removed {name} from the cluster."))?;
+    } else {
+        fs::remove_dir_all(&part).map_err(|error| failed("deleting", &part, &error))?;
+        let part = part.display();
+        print_line(format!(
+            "Removed {name} from the cluster, and deleted {part}."
+        ))?;
+    }
     print_line(format!(
-        "\
-Removed {name} from the cluster, and deleted {}.
-Its certificate stays valid. So that it does not join again, run there:
-  sudo systemctl disable --now {}",
-        part.display(),
+        "Its certificate stays valid. So that it does not join again, run there:\n  sudo systemctl \
+         disable --now {}",
         units.join(" ")
     ))
+}
+
+/// Reports that a host has no service, which ends the intentions that only it has needed.
+async fn forget_services(cluster: &Directory, api: &Api, name: &str) -> Result<(), Failure> {
+    let target = Target::of("/v1/site/host/", &cluster.datacenter).parameter("host", name);
+    let nothing = json!(HostReport::default());
+    match api.put_json("updating the site", target, &nothing).await {
+        Err(failure) if failure.kind != Kind::NotFound => Err(failure),
+        _ => Ok(()),
+    }
 }
 
 /// Makes a running node leave, and waits until the cluster has forgotten the node.

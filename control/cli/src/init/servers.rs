@@ -8,7 +8,7 @@ use super::addition::Addition;
 use super::directory::{self, Directory, Node, urls};
 use super::files::{NodeFiles, link_settings, replication_setting, server_settings};
 use super::names::Names;
-use super::{creation, joining, prometheus};
+use super::{creation, deploy, joining, prometheus};
 use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_line, print_note};
@@ -44,25 +44,24 @@ async fn add_one(cluster: &Directory, server: &Node, days: u32) -> Result<(), Fa
 
     let (links, token) = link_to_primary(cluster)?.unwrap_or_default();
     let dns_token = joining::dns_token(cluster, server, &mut addition);
+    let names = Names::read(&cluster.path)?.unwrap_or_default();
     let files = NodeFiles {
         node: server,
-        names: &Names::read(&cluster.path)?.unwrap_or_default(),
         role: Role::Server,
         datacenter: &cluster.datacenter,
         join: cluster.addresses.clone(),
         gossip_key: &joining::gossip_key(&addition.api).await?,
-        server: server_settings(None, &links),
+        role_settings: server_settings(None, &links),
         token: &token,
         dns_token: &dns_token,
     }
-    .make(&cluster.ca, days)?;
+    .make(&cluster.ca, &names, days)?;
 
     print_line(format!(
         "\
 Created {}: a server that joins the running cluster.
 Copy the directory to {address}, and run there:
-  sudo sh {name}/install.sh
-  sudo systemctl enable --now callboard",
+  sudo sh {name}/install.sh",
         addition.create(&files).await?.display()
     ))
 }
@@ -89,12 +88,16 @@ fn link_to_primary(cluster: &Directory) -> Result<Option<(String, String)>, Fail
 /// edited configuration of Prometheus is left to the user.
 pub(super) fn update_lists(cluster: &Directory, former: &[IpAddr]) -> Result<(), Failure> {
     const ADDRESSES: &str = "export CALLBOARD_HTTP_ADDR=";
-    let path = cluster.part("env.sh");
-    if let Some(text) = directory::read_if_any(&path)?
-        && let Some(line) = text.lines().find(|line| line.starts_with(ADDRESSES))
-    {
-        let urls = urls(cluster.addresses.iter().copied());
-        directory::replace(&path, &text.replace(line, &format!("{ADDRESSES}'{urls}'")))?;
+    let urls = urls(cluster.addresses.iter().copied());
+    for path in [
+        cluster.part("env.sh"),
+        cluster.part(deploy::PART).join("env.sh"),
+    ] {
+        if let Some(text) = directory::read_if_any(&path)?
+            && let Some(line) = text.lines().find(|line| line.starts_with(ADDRESSES))
+        {
+            directory::replace(&path, &text.replace(line, &format!("{ADDRESSES}'{urls}'")))?;
+        }
     }
 
     let path = cluster.part("prometheus/prometheus.yml");

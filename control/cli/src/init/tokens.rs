@@ -1,6 +1,8 @@
 //! The tokens of a host. `init` finds them again by their descriptions, which the clone of a
 //! rotation keeps.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 
 use crate::client::{Api, Target};
@@ -12,10 +14,8 @@ use crate::output::print_line;
 pub(super) enum Holder<'a> {
     Agent,
     Dns,
-    /// The sidecar that `-client` has set up for this service.
-    Sidecar(&'a str),
-    /// The unit that `-host` has set up for this service.
-    Application(&'a str),
+    /// The sidecar or the program of this service.
+    Service(&'a str),
 }
 
 impl<'a> Holder<'a> {
@@ -24,8 +24,7 @@ impl<'a> Holder<'a> {
         match self {
             Holder::Agent => format!("Agent of {host}.{datacenter}"),
             Holder::Dns => format!("DNS of {host}.{datacenter}"),
-            Holder::Sidecar(service) => format!("Sidecar for {service} of {host}.{datacenter}"),
-            Holder::Application(service) => format!("Service {service} of {host}.{datacenter}"),
+            Holder::Service(service) => format!("Service {service} of {host}.{datacenter}"),
         }
     }
 
@@ -35,8 +34,7 @@ impl<'a> Holder<'a> {
         match holder.split(' ').collect::<Vec<_>>()[..] {
             ["Agent"] => Some(Holder::Agent),
             ["DNS"] => Some(Holder::Dns),
-            ["Sidecar", "for", service] => Some(Holder::Sidecar(service)),
-            ["Service", service] => Some(Holder::Application(service)),
+            ["Service", service] | ["Sidecar", "for", service] => Some(Holder::Service(service)),
             _ => None,
         }
     }
@@ -50,19 +48,28 @@ struct Listed {
     description: String,
 }
 
-/// Deletes the tokens of one holder on a host, or else of all, and names each.
-pub(super) async fn delete(
+async fn list(api: &Api) -> Result<Vec<Listed>, Failure> {
+    let target = Target::new("/v1/acl/tokens");
+    api.json("listing the tokens", target).await
+}
+
+/// The services that have a token on a host.
+pub(super) async fn services(
     api: &Api,
     host: &str,
     datacenter: &str,
-    only: Option<Holder<'_>>,
-) -> Result<(), Failure> {
-    let target = Target::new("/v1/acl/tokens");
-    let tokens: Vec<Listed> = api.json("listing the tokens", target).await?;
+) -> Result<BTreeSet<String>, Failure> {
+    let service_of = |token: &Listed| match Holder::of(&token.description, host, datacenter)? {
+        Holder::Service(name) => Some(name.to_owned()),
+        Holder::Agent | Holder::Dns => None,
+    };
+    Ok(list(api).await?.iter().filter_map(service_of).collect())
+}
 
-    for token in &tokens {
-        let holder = Holder::of(&token.description, host, datacenter);
-        if holder.is_some() && (only.is_none() || holder == only) {
+/// Deletes the tokens of a host, and names each.
+pub(super) async fn delete(api: &Api, host: &str, datacenter: &str) -> Result<(), Failure> {
+    for token in &list(api).await? {
+        if Holder::of(&token.description, host, datacenter).is_some() {
             let target = Target::of("/v1/acl/token/", &token.accessor);
             api.delete("deleting a token", target).await?;
             print_line(format!("Deleted the token {:?}", token.description))?;
@@ -77,12 +84,7 @@ mod tests {
 
     #[test]
     fn only_the_descriptions_of_init_belong_to_a_host() {
-        for holder in [
-            Holder::Agent,
-            Holder::Dns,
-            Holder::Sidecar("web"),
-            Holder::Application("web"),
-        ] {
+        for holder in [Holder::Agent, Holder::Dns, Holder::Service("web")] {
             let description = holder.description("h1", "dc1");
             assert_eq!(Holder::of(&description, "h1", "dc1"), Some(holder));
             assert_eq!(Holder::of(&description, "1", "dc1"), None);

@@ -6,7 +6,7 @@ bind_addr        = "{address}"
 retry_join       = {others}
 retry_interval   = "5s"
 encrypt          = "{gossip_key}"
-{server}
+{role_settings}
 # Other hosts use HTTPS. HTTP and DNS are served on loopback only.
 addresses {{
   https = "{address}"
@@ -18,9 +18,7 @@ ports {{
 tls {{
   defaults {{
     ca_file   = "/etc/callboard/control/ca.pem"
-    cert_file = "/etc/callboard/control/{role}.pem"
-    key_file  = "/etc/callboard/control/{role}-key.pem"
-  }}
+{certificate}  }}
   internal_rpc {{
     verify_incoming        = true
     verify_server_hostname = true

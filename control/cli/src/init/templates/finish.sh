@@ -1,5 +1,5 @@
 #!/bin/sh
-# Waits for the cluster, and creates the token with which its servers answer DNS queries. It can be run again.
+# Waits for the cluster, and creates its first tokens. It can be run again.
 set -eu
 cd "$(dirname "$0")"
 . ./env.sh
@@ -16,4 +16,4 @@ until said=$(create 2>&1); do
   fi
   sleep 1
 done
-echo "The cluster is ready"
+{conclude}echo "The cluster is ready"

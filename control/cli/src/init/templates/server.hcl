@@ -4,3 +4,8 @@ server           = true
 snapshots {{
   directory = "/var/lib/callboard-snapshots"
 }}
+
+# A host that joins with an invitation gets its certificate here.
+auto_encrypt {{
+  allow_tls = true
+}}

@@ -1,6 +1,5 @@
-#!/bin/sh
 # Closes the ports that sidecars choose for their applications, so that no caller gets around mutual TLS.
-# `callboard init` writes this file, and services.sh runs it. It changes a host only once.
+# `callboard site sync` runs this script. It changes a host only once.
 set -eu
 rules=/etc/callboard/ports.nft
 unit=/etc/systemd/system/callboard-ports.service
@@ -10,7 +9,7 @@ leave_open() {
   printf 'warning: %s\nhint: %s\n' "an application that listens on all addresses can be called without a certificate" "$1" >&2
   exit 0
 }
-nft=$(command -v nft) || leave_open "install nftables, and run the script again"
+nft=$(command -v nft) || leave_open "install nftables, and run this command again"
 
 # A sidecar holds a Unix socket for the port of its application. Every other listener in the range stays reachable.
 others=

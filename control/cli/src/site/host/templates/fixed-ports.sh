@@ -1,6 +1,5 @@
-#!/bin/sh
 # Closes the fixed ports of applications, which are its arguments, and opens those that it has closed before.
-# `callboard init` writes this file, and services.sh runs it after ports.sh.
+# `callboard site sync` runs this script after ports.sh.
 set -eu
 rules=/etc/callboard/ports.nft
 fixed=/etc/callboard/fixed-ports.nft
@@ -10,7 +9,7 @@ fixed=/etc/callboard/fixed-ports.nft
 [ $# -gt 0 ] || [ -e "$fixed" ] || exit 0
 
 ports=$(printf '%s\n' "$@" | sort -nu | xargs | sed 's/ /, /g')
-text="# services.sh writes this file, and $rules includes it.
+text="# callboard site sync writes this file, and $rules includes it.
 table inet callboard {
   chain fixed {
     type filter hook input priority 0
@@ -20,7 +19,7 @@ table inet callboard {
   }
 }"
 change=
-printf '%s\n' "$text" | cmp -s - "$fixed" || change=yes
+[ "$(printf '%s\n' "$text" | sed 1d)" = "$(sed 1d "$fixed" 2>/dev/null)" ] || change=yes
 printf '%s\n' "$text" >"$fixed"
 grep -qF "include \"$fixed\"" "$rules" || echo "include \"$fixed\"" >>"$rules"
 

@@ -1,50 +1,17 @@
 //! The environment variables of an application: reads them as users write them, and writes them
 //! for systemd. Pure.
 
-/// A variable.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Variable {
-    pub(super) name: String,
-    pub(super) value: String,
-}
+use std::collections::BTreeMap;
 
-impl Variable {
-    /// Reads the value of `-env`.
-    pub(super) fn parse(text: &str) -> Result<Variable, String> {
-        let (name, value) = text.split_once('=').ok_or(NO_ASSIGNMENT)?;
-        Ok(Variable::new(name, value.to_owned())?)
-    }
-
-    /// The name of the sidecar's setting, such as `CONFIG`, if it is one.
-    pub(super) fn sidecar_setting(&self) -> Option<&str> {
-        self.name.strip_prefix("CALLBOARD_SIDECAR_")
-    }
-
-    fn new(name: &str, value: String) -> Result<Variable, &'static str> {
-        let is_word = name
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || it == '_');
-        if !is_word || !name.starts_with(|it: char| !it.is_ascii_digit()) {
-            return Err("a name has letters, digits and _, and begins with no digit");
-        }
-        // Older versions of systemd drop such a variable.
-        if value.contains(|it: char| it.is_control() && !matches!(it, '\n' | '\t')) {
-            return Err("the value has a control character");
-        }
-        Ok(Variable {
-            name: name.to_owned(),
-            value,
-        })
-    }
-}
+use callboard_common::site_file::names::check_variable;
 
 const NO_ASSIGNMENT: &str = "expected NAME=VALUE";
 
 /// Reads a file in the manner of `.env`. Nothing is expanded, because passwords may have a `$`. An
 /// error names the line, and none of its text.
-pub(super) fn parse_file(text: &str) -> Result<Vec<Variable>, String> {
+pub(in crate::site) fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut variables = Vec::new();
+    let mut variables = BTreeMap::new();
 
     let mut rest = text.trim_start();
     while !rest.is_empty() {
@@ -53,11 +20,11 @@ pub(super) fn parse_file(text: &str) -> Result<Vec<Variable>, String> {
             continue;
         }
 
-        let (variable, after) = take_variable(rest).map_err(|reason| {
+        let (name, value, after) = take_variable(rest).map_err(|reason| {
             let line = text[..text.len() - rest.len()].split('\n').count();
             format!("line {line}: {reason}")
         })?;
-        variables.push(variable);
+        variables.insert(name.to_owned(), value);
         rest = after.trim_start();
     }
     Ok(variables)
@@ -67,8 +34,8 @@ fn split_line(text: &str) -> (&str, &str) {
     text.split_once('\n').unwrap_or((text, ""))
 }
 
-/// Returns the first variable, and the text after it.
-fn take_variable(text: &str) -> Result<(Variable, &str), &'static str> {
+/// Returns the name and the value of the first variable, and the text after it.
+fn take_variable(text: &str) -> Result<(&str, String, &str), &'static str> {
     let text = text.strip_prefix("export ").unwrap_or(text);
     let assignment = text
         .split_once('=')
@@ -86,7 +53,8 @@ fn take_variable(text: &str) -> Result<(Variable, &str), &'static str> {
             rest,
         )
     };
-    Ok((Variable::new(name.trim(), value)?, rest))
+    check_variable(name.trim(), &value)?;
+    Ok((name.trim(), value, rest))
 }
 
 /// Reads a value from its opening quote on. It may have several lines.
@@ -116,9 +84,9 @@ fn take_quoted(text: &str) -> Result<(String, &str), &'static str> {
 }
 
 /// The text for `EnvironmentFile=`. systemd.exec(5) has the rules.
-pub(super) fn for_systemd(variables: &[Variable]) -> String {
+pub(super) fn for_systemd(variables: &BTreeMap<String, String>) -> String {
     let mut text = String::new();
-    for Variable { name, value } in variables {
+    for (name, value) in variables {
         let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
         text += &format!("{name}=\"{escaped}\"\n");
     }
@@ -135,7 +103,7 @@ mod tests {
             "# db\r\nexport A = p$w#1 # why\r\n\r\nB='x \\n\"'\nC=\"1\n2\\n\\\"\" # key\nD=\nE=a=b";
         let variables = parse_file(text).unwrap();
 
-        let values: Vec<_> = variables.iter().map(|it| &*it.value).collect();
+        let values: Vec<_> = variables.values().collect();
         assert_eq!(values, ["p$w#1", "x \\n\"", "1\n2\n\"", "", "a=b"]);
         assert_eq!(parse_file(&for_systemd(&variables)).unwrap(), variables);
     }

@@ -1,0 +1,2 @@
+    cert_file = "/etc/callboard/control/{role}.pem"
+    key_file  = "/etc/callboard/control/{role}-key.pem"
