@@ -1,4 +1,4 @@
-//! Follows the page about changing hosts and services. Then tries what the page only states.
+//! Follows the page about adding and removing hosts. Then tries what the page only states.
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
@@ -20,27 +20,40 @@ const VOTERS: &str =
 
 #[test]
 #[ignore = "needs root for namespaces: cargo verify"]
-fn init_adds_changes_and_removes_services_and_hosts() {
+fn a_host_joins_with_one_pasted_command_and_leaves_nothing_behind() {
     let mut site = cluster();
     let page = read(PAGE).unwrap();
-    let (addition, rest) = page.split_once("## Change a service").unwrap();
-    let (change, _) = rest.split_once("## Add a server").unwrap();
+    let (addition, rest) = page.split_once("## Remove a host").unwrap();
+    let (removal, _) = rest.split_once("## Add a server").unwrap();
 
     site.follow(addition);
-    site.check("h4", "sh h4/services.sh", "Kept files");
-    site.check(OWN, "scp -r h1 h4:", "");
-    site.refused("h4", "sh h1/services.sh", "this host is not h1");
-    for removal in ["-host h4", "-host h4 -service files"] {
-        let command = format!("callboard init -remove -yes {removal}");
-        site.refused(OWN, &command, "files still runs on h4");
-    }
-    a_command_arrives_as_it_was_typed(&mut site);
+    let by_deployer = "callboard site invite -token-file deploy/deploy.token h4";
+    site.refused(OWN, by_deployer, "Permission denied");
+    let replaced = site.invite("h4", "management.token");
+    let join = site.invite("h4", "management.token");
+    site.refused("h4", &replaced, "works once");
+    site.refused("h5", &join, "which is not this host");
+    site.check("h4", &join, "h4 has joined dc1\nStarted files");
+    site.refused("h4", &join, "has the data of a cluster");
 
-    site.follow(change);
-    site.refused("h1", "ls /etc/callboard/services/files.token", "No such");
-    let tokens = "callboard acl token list | grep -c 'of h[14].dc1' || true";
+    let behind = "warning host h1 differs from the site: it lacks files…";
+    site.until_shown(OWN, "callboard status -o wide || true", behind);
+    site.sync("h1", "Started files");
+    site.sync("h4", "Kept files");
+    let lookup = "dig @127.0.0.1 -p 8600 +short files.service.consul | sort | xargs";
+    site.until_shown("h4", lookup, "10.0.0.1 10.0.0.4");
+    site.check(OWN, "callboard init -prometheus", "");
+    let scrape =
+        "curl -fsS --cacert prometheus/callboard-ca.pem https://10.0.0.4:8501/v1/status/leader";
+    site.check(OWN, scrape, "");
+    let early = "callboard init -remove -yes -host h4";
+    site.refused(OWN, early, "files still runs on h4");
+
+    site.follow(removal);
+    site.refused("h4", "ls /etc/callboard/services/files.token", "No such");
+    let tokens = "callboard acl token list | grep -c 'of h4.dc1' || true";
     site.check(OWN, tokens, "0");
-    site.check(OWN, "callboard catalog nodes | grep -c h4 || true", "0");
+    site.until_shown(OWN, "callboard catalog nodes | grep -c h4 || true", "0");
     site.check(OWN, "callboard init -renew; callboard doctor", "");
 }
 
@@ -64,6 +77,8 @@ fn init_adds_removes_and_replaces_servers() {
     );
     let scraped = "grep -o '10.0.0.[0-9]' prometheus/prometheus.yml | sort -u | xargs";
     site.check(OWN, scraped, "10.0.0.1 10.0.0.3 10.0.0.5");
+    let of_deployer = "grep -o '10.0.0.[0-9]' deploy/env.sh | xargs";
+    site.check(OWN, of_deployer, "10.0.0.1 10.0.0.3 10.0.0.5");
     let lookup = "dig @127.0.0.1 -p 8600 +short h1.node.consul";
     site.until_shown("h5", lookup, "10.0.0.1");
 
@@ -76,7 +91,7 @@ fn init_adds_removes_and_replaces_servers() {
     site.refused(OWN, "callboard init -remove -host h3", "-yes");
     let replace = "callboard init -remove -yes -host h3; callboard init -server h3=10.0.0.3";
     site.check(OWN, replace, "");
-    install(&mut site, "h3");
+    site.install("h3", "h3");
     site.until_shown(OWN, VOTERS, "h1 h3 h5");
 
     let named = "callboard init -renew -additional-dnsname lb.example";
@@ -96,37 +111,7 @@ fn cluster() -> Site {
         site.host(name);
     }
 
-    let create = "callboard init -server h1=10.0.0.1 -server h2=10.0.0.2 -server h3=10.0.0.3";
-    site.check(OWN, &format!("{create}; cd cluster; . ./env.sh"), "");
-    for name in ["h1", "h2", "h3"] {
-        install(&mut site, name);
-    }
-    site.check(OWN, "sh finish.sh", "");
+    site.start_cluster(&["h1", "h2", "h3"]);
+    site.check(OWN, "cd cluster; . ./env.sh", "");
     site
-}
-
-fn install(site: &mut Site, name: &str) {
-    site.check(OWN, &format!("scp -r {name} {name}:"), "");
-    let start = format!("sh {name}/install.sh; systemctl enable --now callboard");
-    site.check(name, &start, "");
-}
-
-/// Also: `-allow` overrules no denial, and a token that the cluster has lost is replaced.
-fn a_command_arrives_as_it_was_typed(site: &mut Site) {
-    let add = r#"callboard init -host h2 -service job -worker -upstream files -allow -- \
-        sh -c 'curl -so /dev/null -w "%{http_code} $1\n" "$FILES_URL" >result; exec sleep 600' - '$HOME "5%"'"#;
-    site.check(OWN, "callboard intention create -deny job files", "");
-    site.check(OWN, add, "Kept the intention job => files (deny)");
-
-    let lose = "cp h2/services/job.token lost
-        id=$(callboard acl token read -self -token-file lost -format json | jq -r .AccessorID)
-        callboard acl token delete -yes -accessor-id $id";
-    needs::program("jq");
-    site.check(OWN, lose, "");
-    site.check(OWN, &format!("{add}; scp -r h2 h2:"), "Updated job on h2…");
-    site.refused(OWN, "cmp lost h2/services/job.token", "differ");
-
-    site.check("h2", "sh h2/services.sh", "Started job");
-    let result = "curl -sS file:///var/lib/callboard-app-job/result";
-    site.until_shown("h2", result, r#"403 $HOME "5%""#);
 }

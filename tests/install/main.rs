@@ -4,7 +4,7 @@
 //! what `cargo debian` builds. `pages` tries the blocks of every page with `shell`. The tutorials
 //! that need more have `first_steps`, `migration`, `kubernetes` and `secure_cluster`, which runs on
 //! a `site` of `hosts`, as `plain_cluster`, `shop`, `change_hosts`, `host_names`,
-//! `resolv_conf`, `applications`, `units` and the planned changes of `week` do. `docker` runs the images and their
+//! `resolv_conf`, `applications`, `stored`, `units` and the planned changes of `week` do. `docker` runs the images and their
 //! pages with a real engine.
 
 mod applications;
@@ -25,5 +25,6 @@ mod secure_cluster;
 mod shell;
 mod shop;
 mod site;
+mod stored;
 mod units;
 mod week;

@@ -1,4 +1,5 @@
-//! Follows the page about a secure cluster. Then tries what the page only states.
+//! Follows the optional steps of the page about a secure cluster: Prometheus, and a second
+//! datacenter. `shop` follows its tutorial.
 
 use std::fs;
 
@@ -8,16 +9,19 @@ use crate::site::{OWN, Site};
 
 const PAGE: &str = "control/docs/secure-cluster.md";
 /// The other hosts: the directory that the reader copies to each, and its address.
-const HOSTS: [(&str, &str); 8] = [
-    ("cluster/s1", "10.0.0.1"),
-    ("cluster/s2", "10.0.0.2"),
-    ("cluster/s3", "10.0.0.3"),
-    ("cluster/web1", "10.0.0.11"),
-    ("cluster/users1", "10.0.0.12"),
+const HOSTS: [(&str, &str); 6] = [
+    ("h1", "10.0.0.1"),
+    ("h2", "10.0.0.2"),
+    ("h3", "10.0.0.3"),
     ("cluster/prometheus", "10.0.0.20"),
     ("cluster-dc2/t1", "10.1.0.1"),
-    ("cluster-dc2/web2", "10.1.0.11"),
+    ("web2", "10.1.0.11"),
 ];
+const USERS: &str = "hosts.h1 = '10.0.0.1'
+    [services.users]
+    hosts = ['h1']
+    command = 'python3 -m http.server {port}'
+    port = 'auto'";
 
 #[test]
 #[ignore = "needs Prometheus, and root for namespaces: cargo verify"]
@@ -34,23 +38,22 @@ fn the_page_leads_from_init_to_a_whole_installation() {
         needs::program(program);
     }
     let page = fs::read_to_string(binaries::workspace().join(PAGE)).unwrap();
-    let (primary, secondary) = page.split_once("## Add a datacenter").unwrap();
+    let (_, optional) = page.split_once("## Add Prometheus").unwrap();
+    let (prometheus, secondary) = optional.split_once("## Add a datacenter").unwrap();
     let mut site = Site::new(&HOSTS);
-    site.follow(primary);
+    site.start_cluster(&["h1", "h2", "h3"]);
+    site.apply(USERS);
+    site.sync("h1", "Started users");
+
+    site.follow(prometheus);
     site.check(
         OWN,
         "sh finish.sh; find . -type f -perm /077 | wc -l; stat -c %a .",
         "The cluster is ready\n0\n700",
     );
-    site.check("web1", "ls /var/cache/callboard-sidecar/*", "");
-    site.refused("web1", "sh web1/install.sh", "has the data of a cluster");
+    site.refused("h1", "sh h1/install.sh", "has the data of a cluster");
     hosts_have_only_the_rights_that_they_need(&mut site);
-    site.check(OWN, "mv web1 ..", "");
-    site.refused(
-        OWN,
-        "callboard init -client web1=10.0.0.13",
-        "has a node web1 at 10.0.0.11",
-    );
+
     site.follow(secondary);
     a_host_joins_the_secondary_after_a_key_rotation(&mut site);
     a_later_server_of_the_secondary_knows_the_primary(&mut site);
@@ -61,64 +64,46 @@ fn the_page_leads_from_init_to_a_whole_installation() {
 }
 
 fn hosts_have_only_the_rights_that_they_need(site: &mut Site) {
-    site.refused(
-        OWN,
-        "grep -rf management.token web1 users1 prometheus",
-        "exit code 1",
-    );
-    site.refused("web1", "callboard kv put a b", "Permission denied");
-    site.refused(
-        "web1",
-        "curl -fsS http://10.0.0.12:21000/hello.txt",
-        "curl: ",
-    );
-    for token in ["web1/sidecar.token", "prometheus/callboard.token"] {
-        site.refused(
-            OWN,
-            &format!("callboard kv get -token-file {token} a"),
-            "Permission denied",
-        );
-        site.refused(
-            OWN,
-            &format!("callboard services register -token-file {token} -name users"),
-            "Permission denied",
-        );
+    let copies = "grep -rf management.token deploy prometheus /homes/h[123]";
+    site.refused(OWN, copies, "exit code 1");
+    site.refused("h1", "callboard kv put a b", "Permission denied");
+
+    for token in ["deploy/deploy.token", "prometheus/callboard.token"] {
+        for command in [
+            "kv get a",
+            "acl token list",
+            "keyring -list",
+            "snapshot save a",
+        ] {
+            let command = format!("CALLBOARD_HTTP_TOKEN_FILE={token} callboard {command}");
+            site.refused(OWN, &command, "Permission denied");
+        }
     }
-    site.check(OWN, "callboard intention delete -yes web users", "");
-    site.until_shown(
-        "web1",
-        "curl -si http://127.0.0.1:9101/hello.txt",
-        "HTTP/1.1 403 …",
-    );
 }
 
 fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
     let rotate = r#"key=$(callboard keygen); callboard keyring -install "$key"; callboard keyring -use "$key"
         callboard keyring -remove "$(awk -F'"' '/^encrypt/ {print $2}' t1/callboard.hcl)""#;
     site.check(OWN, rotate, "");
-    site.check(
-        OWN,
-        "callboard init -client web2=10.1.0.11 -service web=8080 -upstream web=9101 -allow",
-        "Created the intention web => web (allow)",
+    site.apply(
+        "hosts = { t1 = '10.1.0.1', web2 = '10.1.0.11' }
+        [services.web]
+        hosts = ['t1', 'web2']
+        command = 'python3 -m http.server {port}'
+        port = 'auto'
+        upstreams = ['web=9101']",
     );
-    site.check(OWN, "callboard init -prometheus", "");
-    site.check(
-        "web2",
-        "mkdir www; echo dc2 >www/name; python3 -m http.server -b 127.0.0.1 -d www 8080 &>log &",
-        "",
-    );
-    site.check(
-        "web2",
-        "sh web2/install.sh; systemctl enable --now callboard callboard-sidecar",
-        "",
-    );
-    site.until_shown(OWN, "curl -s http://10.1.0.11:9102/ready", "ready");
-    site.until_shown("web2", "curl -s http://127.0.0.1:9101/name", "dc2");
+    let join = site.invite("web2", "management.token");
+    site.check("web2", &join, "web2 has joined dc2\nStarted web");
+    site.sync("t1", "Started web");
+
+    site.until_shown("web2", "curl -fsS http://127.0.0.1:9101/", "");
     site.until_shown(
         "web2",
         "dig @127.0.0.1 -p 8600 +short users.service.dc1.consul",
-        "10.0.0.12",
+        "10.0.0.1",
     );
+    site.check(OWN, "callboard init -prometheus", "");
     let targets = "curl -s --cacert prometheus/callboard-ca.pem --oauth2-bearer $(cat prometheus/callboard.token) \
         https://10.1.0.1:8501/v1/prometheus/agents";
     site.until_shown(
@@ -127,6 +112,10 @@ fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
         r#"[{"targets":["10.1.0.11:8501"],"labels":{"node":"web2"}}]"#,
     );
     site.until_shown(OWN, "callboard doctor", "");
+
+    site.check("web2", "systemctl stop callboard-app-web", "");
+    let absent = "warning web on web2 should run, and is not registered…";
+    site.until_shown(OWN, "callboard status -o wide || true", absent);
 }
 
 fn a_later_server_of_the_secondary_knows_the_primary(site: &mut Site) {

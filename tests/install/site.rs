@@ -107,6 +107,46 @@ impl Site {
         }
     }
 
+    /// Starts a cluster with these servers, and leaves a shell with the deploy token beside its
+    /// directory.
+    pub(crate) fn start_cluster(&mut self, servers: &[&str]) {
+        let mut init = "callboard init".to_owned();
+        for (name, address) in self.plan.iter().filter(|it| servers.contains(&it.0)) {
+            init += &format!(" -server {name}={address}");
+        }
+        self.check(OWN, &init, "");
+        for name in servers {
+            self.install(name, &format!("cluster/{name}"));
+        }
+        self.check(OWN, "sh cluster/finish.sh; . cluster/deploy/env.sh", "");
+    }
+
+    /// Copies a part of the cluster's directory to its host, and installs it.
+    pub(crate) fn install(&mut self, name: &str, part: &str) {
+        self.host(name);
+        self.check(OWN, &format!("scp -r {part} {name}:"), "");
+        self.check(name, &format!("sh {name}/install.sh"), "");
+    }
+
+    /// Adds lines to `site.toml`, and applies it.
+    #[track_caller]
+    pub(crate) fn apply(&mut self, lines: &str) {
+        let add = format!("cat >>site.toml <<'END'\n{lines}\nEND\ncallboard site apply");
+        self.check(OWN, &add, "");
+    }
+
+    #[track_caller]
+    pub(crate) fn sync(&mut self, name: &str, expected: &str) {
+        self.check(name, "callboard site sync", expected);
+    }
+
+    /// Invites a host with the management token in this file, and returns the command for it.
+    #[track_caller]
+    pub(crate) fn invite(&mut self, name: &str, token_file: &str) -> String {
+        let invite = format!("callboard site invite -token-file {token_file} {name} | tail -1");
+        self.host(OWN).run(&invite).expect("the host is invited")
+    }
+
     pub(crate) fn follow(&mut self, page: &str) {
         for step in steps(page) {
             let limit = if step.is_repeated {
@@ -133,6 +173,14 @@ pub(crate) fn steps(page: &str) -> Vec<Step> {
     let page = Page::parse("", page);
     let mut steps = Vec::new();
     for (at, block) in page.blocks.iter().enumerate() {
+        if let Some((_, name)) = block.mark.as_ref().filter(|(key, _)| key == "file") {
+            steps.push(Step {
+                host: OWN.to_owned(),
+                commands: format!("cat >'{name}' <<'END_OF_BLOCK'\n{}END_OF_BLOCK", block.text),
+                expected: String::new(),
+                is_repeated: false,
+            });
+        }
         if block.language != "sh" || block.mark.as_ref().is_some_and(|(key, _)| key == "not run") {
             continue;
         }

@@ -1,9 +1,8 @@
-//! An edge of `init` that gets its certificate by ACME, with the restrictions of its unit.
+//! An edge of a site that gets its certificate by ACME, with the restrictions of its unit.
 
 use callboard_tests::needs;
 
-use super::cluster;
-use crate::site::OWN;
+use super::{FILES, cluster};
 
 /// Starts Pebble on a host, with a name server by which every name leads to that host.
 const PEBBLE: &str = r#"mkdir -p /srv/ca; cd /srv/ca
@@ -34,13 +33,16 @@ fn an_edge_gets_its_certificate_and_keeps_it_without_the_control_node() {
     site.check("h1", PEBBLE, "");
     site.until("h1", FETCH_ROOT);
 
-    let units =
-        "callboard init -host h1 -service web -workdir /srv/web -- python3 -m http.server {port}
-        callboard init -host h1 -edge -acme ops@example.test -route shop.test=web -allow -- \\
-          --acme-directory https://127.0.0.1:14000/dir --acme-ca-file /srv/ca/api.crt
-        scp -r h1 h1:";
-    site.check(OWN, units, "");
-    site.check("h1", "sh h1/services.sh", "Started edge");
+    site.apply(FILES);
+    site.apply(
+        "[edges.edge]
+        hosts = ['h1']
+        routes = ['shop.test=web']
+        acme = 'ops@example.test'
+        acme_directory = 'https://127.0.0.1:14000/dir'
+        acme_ca_file = '/srv/ca/api.crt'",
+    );
+    site.sync("h1", "Started edge");
     site.until_shown("h1", VISIT, "hello");
 
     let restart = "systemctl stop callboard; systemctl restart callboard-app-edge

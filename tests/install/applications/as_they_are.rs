@@ -3,16 +3,16 @@
 
 use callboard_tests::{needs, tools};
 
-use super::{AS_CALLER, PAGE, cluster, source};
-use crate::pages::page::read;
-use crate::site::{OWN, Site};
+use super::{AS_CALLER, FILES, cluster, source};
+use crate::site::OWN;
 
-pub(super) const HEADING: &str = "## A fixed port and a URL";
-
-fn install(site: &mut Site, expected: &str) {
-    site.check(OWN, "scp -r h1 h1:", "");
-    site.check("h1", "sh h1/services.sh", expected);
-}
+const SHOP: &str = "[services.shop]
+    hosts = ['h1']
+    command = 'gunicorn --config settings.py shop'
+    workdir = '/srv/shop'
+    port = 5000
+    upstreams = ['web']
+    env.GREETING_URL = 'http://{sidecar.WEB_ADDR}/?from=shop'";
 
 #[test]
 #[ignore = "needs gunicorn, nftables, and root for namespaces: cargo verify"]
@@ -26,14 +26,12 @@ fn a_fixed_port_is_closed_for_as_long_as_its_service_exists() {
         source("shop.py")
     );
     site.check("h1", &files, "");
-    let web =
-        "callboard init -host h1 -service web -workdir /srv/web -- python3 -m http.server {port}
-        callboard intention create -allow test shop";
-    site.check(OWN, web, "");
-    install(&mut site, "Started web");
+    site.apply(FILES);
+    site.apply(SHOP);
+    let closed = "Fixed TCP ports that are closed to other hosts: 5000\nStarted shop";
+    site.sync("h1", closed);
 
-    let page = read(PAGE).unwrap();
-    site.follow(page.split_once(HEADING).unwrap().1);
+    site.check(OWN, "callboard intention create -allow test shop", "");
     let as_caller = AS_CALLER.replace("web", "shop");
     site.until_shown(OWN, &format!("{as_caller} 'curl -fsS $SHOP_URL'"), "hello");
     site.until_shown(OWN, "callboard status", "dc1: healthy …");
@@ -41,23 +39,20 @@ fn a_fixed_port_is_closed_for_as_long_as_its_service_exists() {
     let bypass = "curl -sS 10.0.0.1:5000";
     for step in [
         "true",
-        "sh h1/services.sh",
+        "callboard site sync",
         "systemctl restart callboard-ports",
     ] {
         site.check("h1", step, "");
         site.refused(OWN, bypass, "Failed to connect");
     }
 
-    site.check("h1", "systemctl disable --now callboard-app-shop", "");
-    site.check(
-        OWN,
-        "callboard init -remove -yes -host h1 -service shop",
-        "",
-    );
-    install(
-        &mut site,
-        "Removed shop\nFixed TCP ports that are closed to other hosts: none",
-    );
+    // The running instance keeps its intention until its host has the change.
+    let undo = "callboard site show -revision 1 >site.toml; callboard site apply -yes";
+    site.check(OWN, undo, "remove shop from h1");
+    site.check(OWN, "callboard intention check shop web", "Allowed");
+    let opened = "Removed shop\nFixed TCP ports that are closed to other hosts: none";
+    site.sync("h1", opened);
+    site.refused(OWN, "callboard intention check shop web", "Denied");
     site.check("h1", "python3 -m http.server -d /srv/web 5000 &>log &", "");
     site.until_shown(OWN, bypass, "hello");
 }
@@ -73,7 +68,7 @@ fn a_worker_without_upstreams_starts_and_its_consul_client_is_known() {
 set -e
 /srv/bin/consul services register -name lister
 CONSUL_HTTP_TOKEN_FILE= CONSUL_HTTP_ADDR=https://10.0.0.1:8501 /srv/bin/consul catalog services >seen
-echo "$CONSUL_HTTP_ADDR" >>seen
+echo "$CONSUL_HTTP_ADDR" "$1" >>seen
 exec sleep 600
 END
         chmod -R a+rX /srv"#,
@@ -81,16 +76,19 @@ END
     );
     site.check("h1", &worker, "");
 
-    let add = "callboard init -host h1 -service lister -worker --";
-    site.check(OWN, &format!("{add} sh /srv/bin/worker"), "");
-    install(&mut site, "Started lister");
-    let seen = "cat /var/lib/callboard-app-lister/seen";
-    site.until_shown("h1", seen, "consul\nlister\n127.0.0.1:8500");
-
-    site.check(OWN, &format!("{add} false; scp -r h1 h1:"), "");
-    site.refused(
-        "h1",
-        "sh h1/services.sh",
-        "lister has ended right after its start",
+    site.apply(
+        r#"hosts.h1 = '10.0.0.1'
+        [services.lister]
+        hosts = ['h1']
+        command = ['sh', '/srv/bin/worker', '$HOME "5%"']"#,
     );
+    site.sync("h1", "Started lister");
+    let seen = "cat /var/lib/callboard-app-lister/seen";
+    site.until_shown("h1", seen, "consul\nlister\n127.0.0.1:8500 $HOME \"5%\"");
+
+    site.apply("on.h1.command = 'false'");
+    let sync = "callboard site sync";
+    site.refused("h1", sync, "lister has ended right after its start");
+    let failed = "warning lister on h1 should run, and did not start…";
+    site.until_shown(OWN, "callboard status -o wide || true", failed);
 }

@@ -23,13 +23,19 @@ fn psql_and_pg_dump_own_the_terminal_and_standard_output() {
         echo 'create table orders as select 1' | as_owner {programs}/postgres --single -F -D /srv/db shop"#
     );
     site.check("h1", &data, "");
-    let service = format!(
-        "callboard init -host h1 -service db -protocol tcp -user postgres -- \
-           {programs}/postgres -D /srv/db -k '' -p {{port}}
-        scp -r h1 h1:; export PGPASSWORD=secret PATH={programs}:$PATH"
-    );
-    site.check(OWN, &service, "");
-    site.check("h1", "sh h1/services.sh", "Started db");
+    site.apply(&format!(
+        "hosts.h1 = '10.0.0.1'
+        [services.db]
+        hosts = ['h1']
+        command = \"{programs}/postgres -D /srv/db -k '' -p {{port}}\"
+        user = 'postgres'
+        port = 'auto'
+        inbound.protocol = 'tcp'"
+    ));
+    let client = format!("export PGPASSWORD=secret PATH={programs}:$PATH");
+    site.check(OWN, &client, "");
+    site.check("h1", "echo postgres >/etc/callboard/users", "");
+    site.sync("h1", "Started db");
     site.until("h1", "journalctl | grep 'ready to accept'");
 
     // A reader takes a moment, in which the intention reaches the host.

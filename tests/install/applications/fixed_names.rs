@@ -4,7 +4,7 @@ use callboard_tests::needs;
 
 use super::cluster;
 use crate::pages::page::read;
-use crate::site::{OWN, Site};
+use crate::site::Site;
 
 const PAGE: &str = "sidecar/docs/fixed-names.md";
 
@@ -21,9 +21,9 @@ fn two_applications_call_one_fixed_name_with_their_own_identities() {
     needs::program("redis-server");
     let mut site = cluster();
     let page = read(PAGE).unwrap();
-    let (with_init, own_unit) = page.split_once("## In a unit of your own").unwrap();
+    let (of_site, own_unit) = page.split_once("## In a unit of your own").unwrap();
 
-    site.follow(with_init);
+    site.follow(of_site);
     until_vote_counts(&mut site);
     site.check("h1", "grep -c redis /etc/hosts || true", "0");
 
@@ -58,11 +58,13 @@ fn the_unit_of_the_page_starts(site: &mut Site, section: &str) {
 }
 
 fn a_low_port_can_be_bound(site: &mut Site) {
-    let add = "callboard init -host h1 -service low -worker -upstream redis=cache.internal:80 -allow -- \\
-          sh -c 'while sleep 1; do redis-cli -h cache.internal -p 80 ping; done'
-        scp -r h1 h1:";
-    site.check(OWN, add, "");
-    site.check("h1", "sh h1/services.sh", "Started low");
+    site.apply(
+        "[services.low]
+        hosts = ['h1']
+        command = ['sh', '-c', 'while sleep 1; do redis-cli -h cache.internal -p 80 ping; done']
+        upstreams = ['redis=cache.internal:80']",
+    );
+    site.sync("h1", "Started low");
     site.until(
         "h1",
         "journalctl -u callboard-app-low -o cat | grep -x PONG",

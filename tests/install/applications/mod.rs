@@ -1,4 +1,4 @@
-//! Follows the page about applications on the hosts of `init`, with gunicorn and its default
+//! Follows the page about deploying with the site's file, with gunicorn and its default
 //! settings. Then tries what the reference states.
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
@@ -7,6 +7,8 @@ mod acme;
 mod as_they_are;
 mod database;
 mod fixed_names;
+mod rights;
+mod sdk;
 
 use callboard_tests::{binaries, needs};
 
@@ -14,24 +16,23 @@ use crate::pages::page::read;
 use crate::site::{OWN, Site};
 
 const PAGE: &str = "control/docs/applications.md";
-const HOSTS: [(&str, &str); 2] = [("cluster/h1", "10.0.0.1"), ("cluster/h2", "10.0.0.2")];
+const HOSTS: [(&str, &str); 2] = [("h1", "10.0.0.1"), ("h2", "10.0.0.2")];
 /// Runs a script that finds `web` at `$WEB_URL`.
 const AS_CALLER: &str = "callboard-sidecar exec --service test --upstream web -- sh -c";
 
-/// A running server `h1`, and a shell in the directory of its cluster.
+/// A site whose service `web` serves the files in `/srv/web`.
+const FILES: &str = "hosts.h1 = '10.0.0.1'
+    [services.web]
+    hosts = ['h1']
+    command = 'python3 -m http.server {port}'
+    workdir = '/srv/web'
+    port = 'auto'";
+
+/// A running server `h1`, and a shell with the management token.
 fn cluster() -> Site {
     let mut site = Site::new(&HOSTS);
-    site.check(
-        OWN,
-        "callboard init -server h1=10.0.0.1; cd cluster; . ./env.sh",
-        "",
-    );
-    site.check(
-        "h1",
-        "sh h1/install.sh; systemctl enable --now callboard",
-        "",
-    );
-    site.check(OWN, "sh finish.sh", "");
+    site.start_cluster(&["h1"]);
+    site.check(OWN, ". cluster/env.sh", "");
     site
 }
 
@@ -50,12 +51,12 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
     let page = read(PAGE).unwrap();
     let (addition, rest) = page.split_once("## Change a variable").unwrap();
     let (change, rest) = rest.split_once("## Release a version").unwrap();
-    let (release, _) = rest.split_once(as_they_are::HEADING).unwrap();
+    let (release, undo) = rest.split_once("## Undo a change").unwrap();
     let call = format!("{AS_CALLER} 'curl -fsS $WEB_URL'");
 
     site.follow(addition);
     site.until(OWN, &format!("{call} | grep hello"));
-    site.check("h1", "stat -c %a /etc/callboard/services/web.env", "600");
+    site.check("h1", "stat -c %a /etc/callboard/site/web.env", "600");
     only_the_mesh_reaches_the_application(&mut site);
 
     site.check(OWN, "callboard services maintenance web-h1", "");
@@ -71,13 +72,17 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
         "",
     );
     site.follow(release);
+    a_token_is_rotated(&mut site);
     site.check(
         OWN,
         "touch stop; wait $!; sort -u responses | xargs",
         "welcome",
     );
 
-    // The instance of a killed unit returns under its id, at another port.
+    a_broken_change_stops_at_the_first_host(&mut site);
+    site.follow(undo);
+
+    // The instance of a killed unit returns under its id.
     let kill = "systemctl kill --signal=KILL callboard-app-web";
     site.check("h2", kill, "");
     site.until(
@@ -90,14 +95,12 @@ fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
 
 /// Gives the hosts what the page requires. `h1` has a firewall and a program of its own.
 fn prepare(site: &mut Site) {
-    let own = r#"callboard init -client h2=10.0.0.2; callboard intention create -allow test web
-        printf '\xef\xbb\xbfexport SECRET="p$w \\"5%%\\" \\\\ é\r\nsecond line"\r\n' >web.env"#;
+    let own = r#"callboard init -client h2=10.0.0.2 cluster; callboard intention create -allow test web
+        printf '\xef\xbb\xbfexport SECRET="p$w \\"5%%\\" \\\\ é\r\nsecond line"\r\n' >web.env
+        . cluster/deploy/env.sh"#;
     site.check(OWN, own, "");
-    site.check(
-        "h2",
-        "sh h2/install.sh; systemctl enable --now callboard",
-        "",
-    );
+    site.install("h2", "cluster/h2");
+    site.check(OWN, "scp web.env h1:; scp web.env h2:", "");
 
     let files = format!(
         "useradd deploy; mkdir -p /srv/deploy/web-{{1,2}}/uploads
@@ -126,7 +129,7 @@ fn only_the_mesh_reaches_the_application(site: &mut Site) {
     site.until_shown(OWN, "callboard status", "dc1: healthy …");
 
     let undo =
-        "systemctl disable --now callboard-ports; sh h1/services.sh; nft list tables | xargs";
+        "systemctl disable --now callboard-ports; callboard site sync; nft list tables | xargs";
     site.check("h1", undo, "Kept web\ntable inet theirs");
     site.until_shown(OWN, &bypass, "hello");
     let problem = "critical web-h1 on h1 its own port accepts callers without a certificate…";
@@ -138,53 +141,33 @@ fn only_the_mesh_reaches_the_application(site: &mut Site) {
     site.refused(OWN, &bypass, "Failed to connect");
 }
 
-#[test]
-#[ignore = "needs root for namespaces: cargo verify"]
-fn init_names_the_mistakes_in_a_service() {
-    let mut site = cluster();
-    let add = |flags: &str| format!("callboard init -host h1 -service {flags} -- sleep 600");
-    site.check(OWN, &add("users -public 8080"), "");
-    site.check(
-        OWN,
-        &add("shop -public 8080"),
-        "warning: users has the port 8080 on h1 too…",
-    );
-    site.check(OWN, "printf 'A=1\\nB\\n' >bad.env", "");
+/// The old secret is valid until the restart, and never after it.
+fn a_token_is_rotated(site: &mut Site) {
+    let page = read("control/docs/rotate.md").unwrap();
+    let (of_site, _) = page.split_once("that you run by hand").unwrap();
+    site.check("h1", "cp /etc/callboard/services/web.token old.token", "");
+    site.follow(of_site);
 
-    for (flags, reason) in [
-        ("web -sidecar drian=5s", "--drian"),
-        ("web -sidecar drain=soon", "soon"),
-        ("web -upstream users,polcy=random", "polcy"),
-        ("web -env 1=2", "a name has letters"),
-        ("web -env-file bad.env", "bad.env, line 2"),
-        ("web -user 'a b'", "of a user"),
-        ("web -version 1,2", "such as 2.1.0"),
-        ("web -upstream a-b -upstream a_b", "A_B_PORT"),
-        (
-            "web -upstream db -env U={sidecar.DB_ADR}",
-            "{sidecar.DB_ADR}",
-        ),
-        ("web -env CALLBOARD_SIDECAR_THREADS=many", "many"),
-        ("web=8500", "the port 8500 has another use"),
-        ("web=80 -public 80", "the port 80 has another use"),
-        ("web=80 -worker", "a worker has no port"),
-    ] {
-        site.refused(OWN, &add(flags), reason);
-    }
+    let read_old = "callboard acl token read -self -token-file old.token";
+    site.refused("h1", read_old, "ACL not found");
+    site.check("h1", "cp old.token /etc/callboard/services/web.token", "");
+    site.sync("h1", "Restarted web");
+    site.refused("h1", read_old, "ACL not found");
+}
 
-    let note = "note: U gets $USERS_ADDR as text; {sidecar.USERS_ADDR} stands for its value";
-    site.check(
-        OWN,
-        &add("front -upstream users -env 'U=a://$USERS_ADDR/'"),
-        note,
+fn a_broken_change_stops_at_the_first_host(site: &mut Site) {
+    const SYNC: &str = "callboard site sync";
+    let edit = |from, to| format!("sed -i 's/{from}/{to}/' site.toml; callboard site apply");
+
+    site.check(OWN, &edit("gunicorn app", "gunicorn typo"), "");
+    site.refused("h2", SYNC, "web has ended right after its start");
+    site.refused(
+        "h1",
+        SYNC,
+        "web stays as it is: its change has failed on h2",
     );
 
-    let misspelt =
-        "web -upstream usres -allow -env A=1 -sidecar --drain=5s -sidecar forward-signal=HUP";
-    site.check(OWN, &add(misspelt), "…usres yet; did you mean users?");
-    let dropped = "note: web on h1 no longer gets A\ncallboard intention delete web usres";
-    site.check(OWN, &add("web -upstream users -user nobody-here"), dropped);
-
-    site.check(OWN, "scp -r h1 h1:", "");
-    site.refused("h1", "sh h1/services.sh", "nobody-here, who does not exist");
+    site.check(OWN, &edit("gunicorn typo", "gunicorn app"), "");
+    site.sync("h1", "Kept web");
+    site.sync("h2", "…tarted web");
 }

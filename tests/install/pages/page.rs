@@ -95,7 +95,9 @@ impl Page {
                 });
             } else {
                 page.prose.extend([current, " "]);
-                before.extend([current, "\n"]);
+                if !current.starts_with("<!--") {
+                    before.extend([current, "\n"]);
+                }
             }
             if !current.trim().is_empty() {
                 previous = current.trim();

@@ -1,30 +1,22 @@
-//! Opens the secure shop to browsers, through two edges, as the page about the edge says.
+//! The two edges of the secure shop: a browser, a renewal, a bad release, and other routes.
 
 use callboard_tests::{binaries, needs, tools, wait};
 
-use super::{SECURE, Shop, section};
+use super::{CUSTOMERS, Shop, URL, issue_a_certificate};
 use crate::hosts::LIMIT;
 use crate::site::OWN;
-
-const PAGE: &str = "sidecar/docs/edge.md";
-const URL: &str = "https://shop.example.com/";
-/// A customer for each edge. Each order has a handshake of its own.
-const CUSTOMERS: [&str; 2] = [
-    "--resolve shop.example.com:443:10.0.0.2 https://shop.example.com/",
-    "--resolve shop.example.com:443:10.0.0.3 https://shop.example.com/",
-];
 
 #[test]
 #[ignore = "needs Chromium, Node.js, Redis, and root for namespaces: cargo verify"]
 fn a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release() {
     needs::program("chromium");
     needs::program("openssl");
-    let mut shop = Shop::build(SECURE);
-    give_hosts_an_edge(&mut shop);
+    let mut shop = Shop::secure();
 
     shop.open(&CUSTOMERS);
     renew_the_certificate(&mut shop);
     order_with_chromium(&mut shop);
+    add_a_route(&mut shop);
     shop.await_orders();
     shop.close(URL);
 
@@ -36,48 +28,27 @@ fn a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release()
     let verify = "systemd-analyze verify /etc/systemd/system/callboard-app-edge.service 2>&1 | \
                   grep -c callboard-app || true";
     site.check("h2", verify, "0");
-    site.check(OWN, "callboard intention delete -yes edge web", "");
-    let denied = "the request has failed: denied";
-    site.until_shown(OWN, &format!("curl -sS {URL}"), denied);
 
-    let removal = "callboard init -remove -yes -edge -host h2; scp -r cluster/h2 h2:";
-    site.check(OWN, removal, "Removed edge from h2");
-    site.check("h2", "sh h2/services.sh", "Removed edge");
+    let removal = r#"sed -i '/edges.edge/,/^hosts/s/"h2", //' site.toml; callboard site apply"#;
+    site.check(OWN, removal, "remove edge from h2");
+    site.sync("h2", "Removed edge");
 }
 
-fn give_hosts_an_edge(shop: &mut Shop) {
-    let public_side = "callboard tls ca create
-        cat consul-agent-ca.pem >>/etc/ssl/certs/ca-certificates.crt
-        printf '10.0.0.2 shop.example.com\\n10.0.0.3 shop.example.com\\n' >>/etc/hosts";
-    shop.site.check(OWN, public_side, "");
-    issue_a_certificate(shop);
-
-    // The page ends with an order. Requests that order nothing tell when it can succeed.
-    let section = section(PAGE, "Give hosts an edge");
-    let (steps, order) = section.split_once("Give the name both").unwrap();
-    shop.site.follow(steps);
-    for customer in CUSTOMERS {
-        let totals = format!("curl -sS {customer}");
-        shop.site.until_shown(OWN, &totals, "1 placed, 1 paid");
+/// The edges take it without a restart.
+fn add_a_route(shop: &mut Shop) {
+    let route =
+        r#"sed -i 's|=web"|&, "shop.example.com/health=api"|' site.toml; callboard site apply"#;
+    shop.site.check(OWN, route, "allow edge to call api");
+    for (host, customer) in ["h2", "h3"].into_iter().zip(CUSTOMERS) {
+        shop.site.sync(host, "Kept api\nUpdated edge");
+        let health = format!("curl -fsS {customer}health");
+        shop.site
+            .until(OWN, &format!("{health} >page && ! grep placed page"));
     }
-    shop.site.follow(order);
-    shop.other_orders += 1;
-
-    let former_port = "curl -sS http://10.0.0.1/";
-    shop.site.refused(OWN, former_port, "Failed to connect");
-}
-
-/// Brings a new certificate and its key to the home directories of the edges' hosts.
-fn issue_a_certificate(shop: &mut Shop) {
-    let commands = "callboard tls cert create -server -additional-dnsname shop.example.com
-        mv dc1-server-consul-0.pem shop.crt
-        mv dc1-server-consul-0-key.pem shop.key
-        for host in h2 h3; do scp shop.crt shop.key $host:; done";
-    shop.site.check(OWN, commands, "");
 }
 
 fn renew_the_certificate(shop: &mut Shop) {
-    issue_a_certificate(shop);
+    issue_a_certificate(&mut shop.site);
     for host in ["h2", "h3"] {
         let install = "install -m 640 shop.crt shop.key /etc/certs";
         shop.site.check(host, install, "");
@@ -107,13 +78,13 @@ fn order_with_chromium(shop: &mut Shop) {
 /// Version 2 of `web` runs on `h2`, and fails every request. Only the edges call it.
 fn a_bad_release_aborts_itself(shop: &mut Shop) {
     let site = &mut shop.site;
-    let describe = "callboard release prepare web -version 2
-        callboard init -host h2 -service web -version 2 -upstream api -upstream stock -- node /srv/shop/web.mjs
-        scp -r cluster/h2 h2:";
-    site.check(OWN, describe, "Added web on h2…");
-    let deploy = "sed -i 's/await result.text()/await result.txt()/' /srv/shop/web.mjs
-        sh h2/services.sh";
-    site.check("h2", deploy, "Started web");
+    let describe = r#"callboard release prepare web -version 2
+        sed -i '/services.web/,/^hosts/s/"h1"]/"h1", "h2"]\non.h2.version = 2/' site.toml
+        callboard site apply"#;
+    site.check(OWN, describe, "add web on h2");
+    let deploy = "sed -i 's/await result.text()/await result.txt()/' /srv/shop/web.mjs";
+    site.check("h2", deploy, "");
+    site.sync("h2", "Started web");
 
     site.check(OWN, "rm stop", "");
     for customer in CUSTOMERS {

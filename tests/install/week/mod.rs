@@ -90,16 +90,19 @@ impl Week {
             "callboard init -server s1=10.0.0.1 -server s2=10.0.0.2 -server s3=10.0.0.3",
             "",
         );
-        let install =
-            |host| format!("{prepare}\n{NAMES}; sh {host}/install.sh; systemctl start callboard");
+        let install = |host| format!("{prepare}\n{NAMES}; sh {host}/install.sh");
         for host in SERVERS {
             site.check(host, &install(host), "");
         }
         let prepare_cluster = "cd cluster; . ./env.sh; sh finish.sh; callboard init -prometheus
-            callboard init -client app1=10.0.0.11 -service users=8080 -upstream users=9101
-            callboard init -client app2=10.0.0.12 -service users=8080 -upstream users=9101
+            callboard init -client app1=10.0.0.11
+            callboard init -client app2=10.0.0.12
             callboard intention create -allow web users; callboard intention create -allow users \
                                users
+            for host in app1 app2; do
+              callboard acl token create -service-identity users -format json | jq -r .SecretID \
+                >$host/sidecar.token
+            done
             for name in web greeter shop lone; do
               callboard acl token create -service-identity $name -format json | jq -r .SecretID | \
                                tee app{1,2}/$name.token
@@ -154,7 +157,10 @@ impl Week {
     fn change(mut self, absences: [Duration; 3]) {
         self.follow("sidecar/docs/deploy.md");
         self.site.check(OWN, "cp management.token first.token", "");
-        self.follow("control/docs/rotate.md");
+        let rotation = read("control/docs/rotate.md").unwrap();
+        let (_, by_hand) = rotation.split_once("that you run by hand").unwrap();
+        self.site.follow(by_hand);
+        self.expect_no_failure("rotating the secrets");
         self.reboot(absences);
         self.site.refused(
             OWN,
@@ -204,6 +210,7 @@ impl Week {
             self.site.follow(&start.replace("s1", host));
         }
         self.expect_no_failure("rebooting the servers");
+        let (agents, _) = agents.split_once("## A host with").unwrap();
         self.site.follow(agents);
         self.site.check(
             OWN,
