@@ -56,8 +56,15 @@ await drive(async (page) => {
   await until("the callers' own figures", async () => (await agrees()) || runJob());
 
   broken = "cart-2";
-  await until("an ejection", async () => (await api("GET", "/v1/status/services")).UnhealthyInstances.map(({ State }) => State).join() === "ejected");
-  await tile("Instances").getByTitle("1 instance warning").waitFor();
+  const unhealthy = async () => (await api("GET", "/v1/status/services")).UnhealthyInstances;
+  await until("an ejection", async () => (await unhealthy()).some(({ ID, State }) => ID === broken && State === "ejected"));
+
+  // `cart-1` counts as failing until the problem of the earlier calls ends. That can take a minute,
+  // because the jobs make no good calls that would end theirs.
+  await until("the number of unhealthy instances", async () => {
+    const { length } = await unhealthy();
+    return tile("Instances").getByTitle(new RegExp(`^${length} instances? warning$`)).isVisible();
+  });
   await tile("Services").getByTitle(/^1 service (warning|critical)$/).waitFor();
   await page.getByText(/^\d+ calls?: status 500 on GET \/cart/).waitFor();
   await fits(page, "agreement-overview");
