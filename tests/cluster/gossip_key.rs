@@ -5,13 +5,16 @@ use std::thread;
 
 use callboard_tests::binaries;
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, text, wait_for_leader, wait_for_voters};
 use callboard_tests::process::Process;
 use callboard_tests::stop::Stop;
+use callboard_tests::wait;
 use serde_json::json;
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 const NEW_KEY: &str = "EBESExQVFhcYGRobHB0eHw==";
+/// The status of a member that is alive.
+const ALIVE: u64 = 1;
 
 fn refusal(flags: &str, variables: &[(&str, &str)]) -> String {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
@@ -67,6 +70,7 @@ fn the_key_closes_the_port_between_nodes_and_can_be_rotated_under_load() {
     for member in servers[1..].iter().chain([&agent]) {
         member.join(&servers[0]);
     }
+    wait_for_voters(&servers);
     wait_for_leader(&agent);
     agent.put("/v1/kv/a", b"kept");
 
@@ -79,6 +83,12 @@ fn the_key_closes_the_port_between_nodes_and_can_be_rotated_under_load() {
                 .is_err()
         );
     }
+
+    // A change of keys reaches only the members that the agent knows to be alive.
+    wait::until_true("the agent to know all members", LONG, || {
+        let members = agent.members().into_iter();
+        members.filter(|(_, status)| *status == ALIVE).count() == servers.len() + 1
+    });
 
     let stop = Stop::default();
     let through_agent = agent.http;

@@ -225,7 +225,8 @@ fn a_callboard_can_take_the_place_of_consul() {
         "bridge consul -from {} -http-addr {}",
         old.http.address, new.http.address
     );
-    let _bridge = Process::start(Command::new(binaries::control()).args(line.split(' ')));
+    let bridge = Process::start(Command::new(binaries::control()).args(line.split(' ')));
+    says(&bridge, "bridge is active");
     for command in ["status", "cutover"] {
         let done = run(&new, &format!("bridge {command}"));
         assert_eq!(done.code, 0, "{done:?}");

@@ -228,7 +228,8 @@ fn the_servers_reach_a_consul_that_requires_client_certificates() {
         "-from https://127.0.0.1:{port} -from-ca-file {ca} -from-client-cert {certificate} \
          -from-client-key {key}"
     );
-    let _bridge = Process::start(pair.copying("bridge").args(flags.split(' ')));
+    let bridge = Process::start(pair.copying("bridge").args(flags.split(' ')));
+    says(&bridge, "bridge is active");
     pair.ask("status", 0);
     set(pair.new, "a", "1");
     assert_eq!(get(pair.old, "a"), "1");
