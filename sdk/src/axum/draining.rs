@@ -30,6 +30,10 @@ impl Draining {
         Self(Arc::new(stop.clone()))
     }
 
+    pub(super) fn token(&self) -> &CancellationToken {
+        &self.0
+    }
+
     /// Waits until the server has stopped accepting connections.
     pub async fn begun(&self) {
         self.0.cancelled().await;

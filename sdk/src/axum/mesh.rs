@@ -1,16 +1,17 @@
 //! The server side of the mesh, for axum and tonic alike: authenticates connections and admits
 //! their requests.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Request};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::serve::{IncomingStream, Listener};
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::either::Either;
+use tower_service::Service as _;
 
 use super::accept::PlainListener;
 use super::observe::Observer;
@@ -180,15 +182,18 @@ impl Connected<IncomingStream<'_, FollowedListener<MeshListener>>> for Peer {
     }
 }
 
-/// The middleware that authorizes each request to a server in the mesh. It refuses a request that
-/// the intentions deny, and aborts a running one when a changed intention denies it.
+/// Authorizes a request to a server in the mesh, and passes it to the router. It refuses a request
+/// that the intentions deny, and aborts a running one when a changed intention denies it.
 ///
 /// It has to run before the router, because it normalizes the path that the router matches.
 pub(crate) async fn enforce(
-    ConnectInfo(peer): ConnectInfo<Peer>,
     mut request: Request,
-    next: Next,
-) -> Response {
+    mut router: Router,
+) -> Result<Response, Infallible> {
+    let Some(ConnectInfo::<Peer>(peer)) = request.extensions_mut().remove() else {
+        // A layer of the application has removed the extensions.
+        return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
+    };
     let is_grpc = is_grpc(request.headers());
     let is_connect = request.method() == Method::CONNECT;
     request.extensions_mut().insert(ConnectInfo(peer.address()));
@@ -201,12 +206,12 @@ pub(crate) async fn enforce(
             if !plaintext.rules.admit(&mut request) {
                 let response = deny(Plaintext::REFUSAL.to_owned(), is_grpc);
                 let response = ([Rejection::PLAINTEXT_HEADER], response).into_response();
-                return plaintext.observer.refuse(&mut request, None, response);
+                return Ok(plaintext.observer.refuse(&mut request, None, response));
             }
             if !plaintext.rules.exposes(&request) {
                 plaintext.count.add(address);
             }
-            return next.run(request).await;
+            return router.call(request).await;
         }
     };
 
@@ -216,7 +221,7 @@ pub(crate) async fn enforce(
         Ok(admission) => admission,
         Err(refusal) => {
             let response = refuse(refusal, is_grpc);
-            return observer.refuse(&mut request, Some(caller.service()), response);
+            return Ok(observer.refuse(&mut request, Some(caller.service()), response));
         }
     };
     // Handlers can extract the caller as `ConnectInfo<Caller>` or as `Extension<Caller>`.
@@ -225,8 +230,8 @@ pub(crate) async fn enforce(
 
     // A denial while the handler runs cancels the handler.
     let response = tokio::select! {
-        response = next.run(request) => response,
-        refusal = &mut admission => return refuse(refusal, is_grpc),
+        response = router.call(request) => response?,
+        refusal = &mut admission => return Ok(refuse(refusal, is_grpc)),
     };
 
     // A tunnel outlives its response, so a later denial has to close the whole connection.
@@ -234,9 +239,9 @@ pub(crate) async fn enforce(
         || (is_connect && response.status().is_success());
     if is_tunnel {
         admission.keep_with_connection();
-        return response;
+        return Ok(response);
     }
-    response.map(|body| Body::new(WhileAdmitted { body, admission }))
+    Ok(response.map(|body| Body::new(WhileAdmitted { body, admission })))
 }
 
 fn refuse(refusal: Refusal, is_grpc: bool) -> Response {

@@ -7,6 +7,7 @@
 
 mod accept;
 mod draining;
+mod handling;
 #[cfg(feature = "tls")]
 pub(crate) mod mesh;
 mod observe;

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
-use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::Next;
+use axum::extract::{MatchedPath, Request};
 use axum::response::Response;
 use bytes::Bytes;
 use callboard_proto::api::traffic::CallRoute;
 use http::HeaderMap;
-use http_body::{Body as _, Frame, SizeHint};
+use http_body::{Frame, SizeHint};
 
 #[cfg(feature = "metrics")]
 use super::server_metrics::{MeasuredRequest, ServerMetrics};
@@ -43,7 +42,7 @@ impl Observer {
         caller: Option<&str>,
         response: Response,
     ) -> Response {
-        let mut observation = self.begin(request, caller);
+        let mut observation = self.begin_for(request, caller);
         // The response alone would be taken for a denial by an intention.
         if let (None, Some(call)) = (caller, &mut observation.call) {
             call.fail(Failure::Plaintext);
@@ -51,7 +50,17 @@ impl Observer {
         observation.follow(response)
     }
 
-    fn begin(&self, request: &mut Request, caller: Option<&str>) -> Observation {
+    /// Begins to follow a request that the router has matched.
+    pub(super) fn begin(&self, request: &mut Request) -> Observation {
+        #[cfg(feature = "tls")]
+        if let Some(caller) = request.extensions().get::<crate::mesh::Caller>().cloned() {
+            return self.begin_for(request, Some(caller.service()));
+        }
+        self.begin_for(request, None)
+    }
+
+    /// `caller` is the service in a verified certificate.
+    fn begin_for(&self, request: &mut Request, caller: Option<&str>) -> Observation {
         let mut call = self.log.begin(request, caller);
 
         // A pattern tells values from names better than any guess, unless it matches every path.
@@ -72,31 +81,8 @@ impl Observer {
     }
 }
 
-/// The middleware. It is the outermost layer of the router, so that it sees what the others refuse.
-pub(super) async fn observe(
-    State(observer): State<Arc<Observer>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let caller = caller_of(&request);
-    let observation = observer.begin(&mut request, caller.as_deref());
-    observation.follow(next.run(request).await)
-}
-
-/// Returns the service in the caller's certificate.
-#[cfg(feature = "tls")]
-fn caller_of(request: &Request) -> Option<String> {
-    let caller = request.extensions().get::<crate::mesh::Caller>()?;
-    Some(caller.service().to_owned())
-}
-
-#[cfg(not(feature = "tls"))]
-fn caller_of(_request: &Request) -> Option<String> {
-    None
-}
-
 /// One request. Its parts record it when they are dropped.
-struct Observation {
+pub(super) struct Observation {
     /// None if its caller reports it.
     call: Option<ServedCall>,
     #[cfg(feature = "metrics")]
@@ -107,7 +93,10 @@ struct Observation {
 
 impl Observation {
     /// Records the head of a response. Its body records the rest.
-    fn follow(mut self, mut response: Response) -> Response {
+    pub(super) fn follow<B>(mut self, mut response: Response<B>) -> Response
+    where
+        B: http_body::Body<Data = Bytes, Error = axum::Error> + Send + Unpin + 'static,
+    {
         if let Some(call) = &mut self.call {
             call.answered(&response);
         }
@@ -121,7 +110,7 @@ impl Observation {
         // A body that has ended is never polled.
         if response.body().is_end_stream() {
             self.end(None);
-            return response;
+            return response.map(Body::new);
         }
         response.map(|body| {
             Body::new(ObservedBody {
@@ -158,12 +147,15 @@ impl Observation {
     }
 }
 
-struct ObservedBody {
-    body: Body,
+struct ObservedBody<B> {
+    body: B,
     observation: Option<Observation>,
 }
 
-impl http_body::Body for ObservedBody {
+impl<B> http_body::Body for ObservedBody<B>
+where
+    B: http_body::Body<Data = Bytes, Error = axum::Error> + Unpin,
+{
     type Data = Bytes;
     type Error = axum::Error;
 

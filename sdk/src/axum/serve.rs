@@ -5,26 +5,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
+use axum::extract::Request;
 use axum::serve::ListenerExt as _;
-use axum::{Extension, Router};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::accept::{PlainListener, plain};
 use super::draining::Draining;
+use super::handling::Handling;
 #[cfg(feature = "tls")]
 use super::mesh::{MeshListener, Peer, enforce};
-use super::observe::{Observer, observe};
+use super::observe::Observer;
 use super::probes::Probes;
-use super::subscriptions::end_when_quiet;
 use super::unsent::Unsent;
 use super::upgrades::Upgrades;
-use crate::call::{InboundLayer, ServedLog};
+use crate::call::ServedLog;
 use crate::client::Client;
 use crate::error::{Cause, Error};
-use crate::load::{LoadReporter, ReportLoadLayer, Responder};
-use crate::rate_limit::RateLimitLayer;
+use crate::load::{LoadReporter, Responder};
 use crate::registration::{
     Drain, Drained, InFlight, Patience, Registered, Service, time_to_end_streams,
 };
@@ -39,7 +39,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// of its service, and reports the calls that their callers do not report, for `callboard top`.
 ///
 /// Handlers can extract `ConnectInfo<SocketAddr>` and the extension [`Draining`]. Their calls inherit
-/// the deadline and the trace context of the request: see [`InboundLayer`].
+/// the deadline and the trace context of the request: see [`InboundLayer`](crate::call::InboundLayer).
 ///
 /// ```no_run
 /// use axum::Router;
@@ -66,7 +66,7 @@ pub fn serve(listener: TcpListener, router: Router) -> Serve {
     let run = |acceptor, router, stop| run_axum(acceptor, router, stop, of_server);
 
     let serve = Serve {
-        upgrades,
+        upgrades: Some(upgrades),
         ..Serve::new(listener, router, run)
     };
     serve.probes("/live", "/ready")
@@ -80,11 +80,6 @@ async fn run_axum(
     upgrades: Upgrades,
 ) -> Result<(), Cause> {
     let stopped = stop.cancelled_owned();
-    let router = router.layer(axum::middleware::from_fn_with_state(
-        upgrades.clone(),
-        Upgrades::note,
-    ));
-
     match acceptor {
         Acceptor::Plain(listener) => {
             let make_service = router.into_make_service_with_connect_info::<SocketAddr>();
@@ -96,11 +91,11 @@ async fn run_axum(
         #[cfg(feature = "tls")]
         Acceptor::Mesh(listener) => {
             use axum::ServiceExt as _;
-            use tower_layer::Layer as _;
 
             // Wrapped around the router, because `Router::layer` would run after the routing,
             // which has to see the normalized path.
-            let service = axum::middleware::from_fn(enforce).layer(router.with_state(()));
+            let router = router.with_state(());
+            let service = tower::service_fn(move |request| enforce(request, router.clone()));
             let make_service = service.into_make_service_with_connect_info::<Peer>();
             let server = axum::serve(upgrades.follow(listener), make_service);
             Ok(server.with_graceful_shutdown(stopped).await?)
@@ -128,7 +123,9 @@ pub struct Serve {
     probes: Option<(String, String)>,
     drain: Drain,
     spawn: Spawn,
-    upgrades: Upgrades,
+    /// See [`Handling::adapt`].
+    adapt: fn(&mut Request),
+    upgrades: Option<Upgrades>,
     protocol: Option<&'static str>,
     #[cfg(feature = "tls")]
     exposed: Vec<String>,
@@ -160,7 +157,8 @@ impl Serve {
             probes: None,
             drain: Drain::default(),
             spawn,
-            upgrades: Upgrades::default(),
+            adapt: |_| {},
+            upgrades: None,
             protocol: None,
             #[cfg(feature = "tls")]
             exposed: Vec::new(),
@@ -176,6 +174,12 @@ impl Serve {
             protocol: Some(protocol),
             ..self
         }
+    }
+
+    /// Changes each request before the steps of the server see it.
+    #[cfg(feature = "tonic")]
+    pub(crate) fn adapting(self, adapt: fn(&mut Request)) -> Self {
+        Self { adapt, ..self }
     }
 
     /// Serves only other services of the [mesh](crate::mesh), with mutual TLS and as far as
@@ -345,32 +349,26 @@ impl Registering {
             service = service.probed_on(responder.port());
         }
 
-        // A drain waits for the requests in flight, and for the response chunks that are not yet
-        // written (`unsent`). The last layer is the outermost, so a request that the rate limit or
-        // the load layer refuses never counts as in flight.
         let in_flight = InFlight::default();
         let unsent = Unsent::default();
         let flight = FlightLayer::new(in_flight.clone());
-        let count_unsent = axum::middleware::map_response_with_state(unsent.clone(), Unsent::count);
         let stop = CancellationToken::new();
         let overdue = CancellationToken::new();
-        let end_subscriptions = axum::middleware::map_response_with_state(
-            (stop.clone(), overdue.clone()),
-            end_when_quiet,
-        );
-        let mut router = serve
-            .router
-            .layer(Extension(Draining::new(&stop)))
-            .layer(end_subscriptions)
-            .layer(count_unsent)
-            .layer(flight.clone())
-            .layer(InboundLayer::new())
-            .layer(ReportLoadLayer::new(reporter))
-            .layer(RateLimitLayer::new(client.rate_limiter(&service)?))
-            .layer(axum::middleware::from_fn_with_state(observer, observe));
+        let handling = Handling {
+            adapt: serve.adapt,
+            observer,
+            limiter: client.rate_limiter(&service)?,
+            reporter,
+            flight: flight.clone(),
+            unsent: unsent.clone(),
+            upgrades: serve.upgrades.clone(),
+            draining: Draining::new(&stop),
+            overdue: overdue.clone(),
+        };
+        let mut router = handling.wrap(serve.router);
 
-        // The liveness and readiness routes are added after the layers above, so those layers
-        // neither count nor refuse their requests. The mesh can still refuse them.
+        // The liveness and readiness routes are added afterwards, so their requests are neither
+        // counted nor refused. The mesh can still refuse them.
         let probes = Probes {
             flight,
             registration: Arc::default(),
@@ -384,7 +382,7 @@ impl Registering {
             address,
             in_flight: in_flight.clone(),
             unsent,
-            upgrades: serve.upgrades,
+            upgrades: serve.upgrades.unwrap_or_default(),
             probes,
             served,
             drain: serve.drain,

@@ -82,7 +82,7 @@ pub(super) struct MeasuredRequest {
 }
 
 impl MeasuredRequest {
-    pub(super) fn answered(&mut self, response: &Response) {
+    pub(super) fn answered<B>(&mut self, response: &Response<B>) {
         let headers = response.headers();
         let status = counted_status(response.status(), headers).unwrap_or(StatusCode::OK);
         self.response = Some((status, self.begun.elapsed()));

@@ -4,7 +4,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use http::Method;
@@ -15,13 +14,14 @@ use crate::registration::QuietStream;
 
 /// Makes the body of a subscription end when it is quiet after `draining` was cancelled, and at the
 /// latest when `overdue` is.
-pub(super) async fn end_when_quiet(
-    State((draining, overdue)): State<(CancellationToken, CancellationToken)>,
-    method: Method,
+pub(super) fn end_when_quiet(
     response: Response,
+    method: &Method,
+    draining: &CancellationToken,
+    overdue: &CancellationToken,
 ) -> Response {
-    let quiet = QuietStream::of(&method, response.headers(), &draining);
-    match quiet.map(|quiet| quiet.at_the_latest(&overdue)) {
+    let quiet = QuietStream::of(method, response.headers(), draining);
+    match quiet.map(|quiet| quiet.at_the_latest(overdue)) {
         Some(quiet) => response.map(|body| Body::new(Subscription { body, quiet })),
         None => response,
     }

@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
-use axum::extract::State;
-use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
@@ -21,9 +19,10 @@ impl Unsent {
         self.0.load(Relaxed) == 0
     }
 
-    /// Counts the chunks of a response.
-    pub(super) async fn count(State(unsent): State<Self>, response: Response) -> Response {
-        response.map(|body| Body::new(CountedBody { body, unsent }))
+    /// Counts the chunks of a body.
+    pub(super) fn count(&self, body: Body) -> CountedBody {
+        let unsent = self.clone();
+        CountedBody { body, unsent }
     }
 }
 
@@ -45,7 +44,7 @@ impl Drop for Chunk {
     }
 }
 
-struct CountedBody {
+pub(super) struct CountedBody {
     body: Body,
     unsent: Unsent,
 }

@@ -11,9 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
-use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
 use axum::serve::Listener;
 use http::{Method, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -34,22 +31,13 @@ struct Shared {
 }
 
 impl Upgrades {
-    /// A middleware that notes each upgrade. HTTP/2 upgrades a stream by `CONNECT`.
-    pub(super) async fn note(State(this): State<Self>, request: Request, next: Next) -> Response {
-        let client = request
-            .extensions()
-            .get::<ConnectInfo<SocketAddr>>()
-            .copied();
-        let is_connect = request.method() == Method::CONNECT;
-
-        let response = next.run(request).await;
-        let status = response.status();
-        if let Some(ConnectInfo(client)) = client
-            && (status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()))
-        {
-            this.0.open.send_if_modified(|open| open.insert(client));
+    /// Notes the connection of a client if a response upgrades it. HTTP/2 upgrades a stream by
+    /// `CONNECT`.
+    pub(super) fn note(&self, client: SocketAddr, method: &Method, status: StatusCode) {
+        let is_tunnel = method == Method::CONNECT && status.is_success();
+        if status == StatusCode::SWITCHING_PROTOCOLS || is_tunnel {
+            self.0.open.send_if_modified(|open| open.insert(client));
         }
-        response
     }
 
     /// Returns the number of those that are open.

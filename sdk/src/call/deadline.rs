@@ -145,8 +145,8 @@ impl PropagatedContext {
     }
 
     /// Runs a future whose calls inherit this context. Tasks that it spawns do not.
-    pub async fn scope<F: Future>(self, work: F) -> F::Output {
-        INHERITED.scope(self, work).await
+    pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        INHERITED.scope(self, work)
     }
 }
 

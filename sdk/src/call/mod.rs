@@ -84,6 +84,8 @@ pub(crate) use plan::HashKey;
 pub(crate) use plan::with_time_to_resolve;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
+#[cfg(feature = "axum")]
+pub(crate) use propagation::{RequestContext, gateway_timeout};
 pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;

@@ -61,36 +61,63 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        let context = PropagatedContext::of(request.headers());
-        if let Some(deadline) = context.deadline {
-            // The caller has stopped waiting, so the handler's work would be wasted.
-            if deadline.has_passed() {
-                return Box::pin(async { Ok(gateway_timeout()) });
-            }
-            request.extensions_mut().insert(deadline);
-        }
-        request.extensions_mut().insert(context);
+        let Some(context) = RequestContext::read(&mut request) else {
+            return Box::pin(async { Ok(gateway_timeout()) });
+        };
 
         // A service may work both in `call` and in its future, so the span covers both.
-        let trace = TraceContext::of(request.headers());
-        let span = CallSpan::server(&request);
-        let handling = span.0.in_scope(|| self.inner.call(request));
-        let handling = handling.instrument(span.0.clone());
-
-        Box::pin(async move {
-            let mut response = context.scope(trace.scope(handling)).await?;
-            span.answered(response.status(), response.headers());
-
-            // This layer cannot see trailers. The SDK's servers take the span, and complete it.
-            if !span.0.is_disabled() && awaits_grpc_status(response.status(), response.headers()) {
-                response.extensions_mut().insert(span);
-            }
-            Ok(response)
-        })
+        let handling = context.span.0.in_scope(|| self.inner.call(request));
+        Box::pin(async move { context.scope(handling).await })
     }
 }
 
-fn gateway_timeout<B: Default>() -> Response<B> {
+/// What the handler of a request passes on to its calls.
+pub(crate) struct RequestContext {
+    propagated: PropagatedContext,
+    trace: TraceContext,
+    span: CallSpan,
+}
+
+impl RequestContext {
+    /// Reads the context, and adds it to the extensions. Returns none if the deadline has passed:
+    /// the caller has stopped waiting, so the handler's work would be wasted.
+    pub(crate) fn read<A>(request: &mut Request<A>) -> Option<Self> {
+        let propagated = PropagatedContext::of(request.headers());
+        if let Some(deadline) = propagated.deadline {
+            if deadline.has_passed() {
+                return None;
+            }
+            request.extensions_mut().insert(deadline);
+        }
+        request.extensions_mut().insert(propagated);
+
+        Some(Self {
+            propagated,
+            trace: TraceContext::of(request.headers()),
+            span: CallSpan::server(request),
+        })
+    }
+
+    /// Runs the handler in the context, and records its response in the span.
+    pub(crate) async fn scope<B, E>(
+        self,
+        handling: impl Future<Output = Result<Response<B>, E>>,
+    ) -> Result<Response<B>, E> {
+        let span = self.span;
+        let handling = self.trace.scope(handling.instrument(span.0.clone()));
+        let mut response = self.propagated.scope(handling).await?;
+        span.answered(response.status(), response.headers());
+
+        // Trailers are not seen here. The SDK's servers take the span, and complete it.
+        if !span.0.is_disabled() && awaits_grpc_status(response.status(), response.headers()) {
+            response.extensions_mut().insert(span);
+        }
+        Ok(response)
+    }
+}
+
+/// Builds the response to a request whose deadline has passed.
+pub(crate) fn gateway_timeout<B: Default>() -> Response<B> {
     let mut response = Response::new(B::default());
     *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
     response

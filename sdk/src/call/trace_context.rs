@@ -6,6 +6,8 @@ use std::fmt;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::net::find_header;
+#[cfg(feature = "tower")]
+use crate::net::has_header;
 
 static PARENT: HeaderName = HeaderName::from_static("traceparent");
 static STATE: HeaderName = HeaderName::from_static("tracestate");
@@ -151,7 +153,7 @@ impl TraceContext {
     /// Reads the context of a request. It is empty without a valid `traceparent`.
     #[cfg(feature = "tower")]
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        if TraceParent::of(headers).is_none() {
+        if !has_header(headers, &PARENT) || TraceParent::of(headers).is_none() {
             return Self::default();
         }
         Self {
@@ -168,8 +170,8 @@ impl TraceContext {
 
     /// Runs a future whose calls inherit this context. Tasks that it spawns do not.
     #[cfg(feature = "tower")]
-    pub(crate) async fn scope<F: Future>(self, work: F) -> F::Output {
-        INHERITED.scope(self, work).await
+    pub(crate) fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        INHERITED.scope(self, work)
     }
 
     /// Writes the context into a request that has none of its own.

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use tower_layer::Layer;
 use tower_service::Service;
@@ -18,6 +18,7 @@ use super::bound::{BOUND_HEADER, read_bound};
 use super::delivery::{Undelivered, report};
 use super::reporter::{LoadReporter, Serving};
 use crate::endpoint::Load;
+use crate::net::has_header;
 
 /// Wraps services in [`ReportLoad`].
 #[derive(Clone, Debug)]
@@ -73,64 +74,71 @@ where
     /// In the header `callboard-bound`, a caller can state how many requests this server may have
     /// in flight. A request beyond that bound gets an immediate 503.
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        let reporter = self.reporter.clone();
-
-        // The bound applies to this server only. Remove the header, so that the handler does not
-        // pass it on to other services.
-        let bound = request
-            .headers_mut()
-            .remove(&BOUND_HEADER)
-            .as_ref()
-            .and_then(read_bound);
-        // The guard counts the request as in flight, and records its duration when it is dropped.
-        let mut load_guard = match bound {
-            None => reporter.begin(),
-            // The caller has derived it from reports, which leave streams out.
-            Some(bound) => match reporter.begin_within(bound.saturating_add(reporter.streams())) {
-                Some(load_guard) => load_guard,
-                None => return Box::pin(async move { Ok(refusal(reporter.load(), bound)) }),
-            },
+        let mut serving = match self.reporter.admit(request.headers_mut()) {
+            Ok(serving) => serving,
+            Err(refusal) => return Box::pin(async move { Ok(refusal.into_response()) }),
         };
 
         let pending = self.inner.call(request);
         Box::pin(async move {
-            // `fail` excludes the request from the latency estimate. Failures are often fast, and
-            // would make a broken server look attractive.
-            let mut response = match pending.await {
-                Ok(response) => response,
-                Err(error) => {
-                    load_guard.fail();
-                    return Err(error);
-                }
-            };
-            if response.status().is_server_error() {
-                load_guard.fail();
-            }
-
-            // Leave this request out of the reported count: it will have ended by the time that the
-            // caller uses the report.
-            let mut load = reporter.load();
-            load.in_flight = load.in_flight.saturating_sub(1);
-            report(&mut response, load);
-
-            Ok(response.map(|inner| ReportedBody {
-                inner: Some(inner),
-                _load_guard: Some(load_guard),
-            }))
+            let response = pending.await.inspect_err(|_| serving.fail())?;
+            Ok(serving.respond(response))
         })
     }
 }
 
-/// Builds the response to a request beyond its caller's bound.
-fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
-    let mut response = Response::new(ReportedBody::default());
-    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    Undelivered::Overloaded.mark(&mut response);
-    report(&mut response, load);
-    response
-        .headers_mut()
-        .insert(BOUND_HEADER, HeaderValue::from(bound));
-    response
+impl LoadReporter {
+    /// Starts a request, unless it is beyond the bound in its headers.
+    pub(crate) fn admit(&self, headers: &mut HeaderMap) -> Result<Serving, BeyondBound> {
+        // The bound applies to this server only. Remove the header, so that the handler does not
+        // pass it on to other services.
+        let header = has_header(headers, &BOUND_HEADER).then(|| headers.remove(&BOUND_HEADER));
+        let Some(bound) = header.flatten().as_ref().and_then(read_bound) else {
+            return Ok(self.begin());
+        };
+
+        // The caller has derived the bound from reports, which leave streams out.
+        self.begin_within(bound.saturating_add(self.streams()))
+            .ok_or_else(|| BeyondBound {
+                load: self.load(),
+                bound,
+            })
+    }
+}
+
+impl Serving {
+    /// Reports the load in a response, whose body then holds the request.
+    pub(crate) fn respond<R>(mut self, mut response: Response<R>) -> Response<ReportedBody<R>> {
+        // Failures are often fast, and would make a broken server look attractive.
+        if response.status().is_server_error() {
+            self.fail();
+        }
+
+        report(&mut response, self.load_of_others());
+        response.map(|inner| ReportedBody {
+            inner: Some(inner),
+            _load_guard: Some(self),
+        })
+    }
+}
+
+/// The refusal of a request beyond its caller's bound.
+pub(crate) struct BeyondBound {
+    load: Load,
+    bound: u32,
+}
+
+impl BeyondBound {
+    pub(crate) fn into_response<R: Default>(self) -> Response<R> {
+        let mut response = Response::new(R::default());
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        Undelivered::Overloaded.mark(&mut response);
+        report(&mut response, self.load);
+        response
+            .headers_mut()
+            .insert(BOUND_HEADER, HeaderValue::from(self.bound));
+        response
+    }
 }
 
 /// The body of a response. Its request counts as in flight until it is dropped. The body of a

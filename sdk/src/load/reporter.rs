@@ -92,27 +92,33 @@ impl LoadReporter {
     /// Returns how many of the requests in flight are streams, which [`Self::load`] leaves out.
     #[must_use]
     pub(crate) fn streams(&self) -> u32 {
-        self.streams_at(self.shared.clock.micros())
-    }
-
-    fn streams_at(&self, now_us: u64) -> u32 {
-        match self.shared.streams.count(|| now_us) {
-            0 => 0,
-            long if self.shared.samples.are_usual_work(long, now_us / 1000) => 0,
-            long => long,
-        }
+        self.shared.streams_at(self.shared.clock.micros())
     }
 
     /// Returns the current load: the requests in flight without streams, and the duration of recent requests that
     /// arrived at a similar load; 0 µs while nothing is known.
     #[must_use]
     pub fn load(&self) -> Load {
-        let in_flight = self.shared.in_flight.load(Relaxed);
-        let now_us = self.shared.clock.micros();
+        self.shared.load(Samples::estimate)
+    }
+}
+
+impl Shared {
+    fn streams_at(&self, now_us: u64) -> u32 {
+        match self.streams.count(|| now_us) {
+            0 => 0,
+            long if self.samples.are_usual_work(long, now_us / 1000) => 0,
+            long => long,
+        }
+    }
+
+    fn load(&self, estimate: impl Fn(&Samples, u32, u64) -> u32) -> Load {
+        let in_flight = self.in_flight.load(Relaxed);
+        let now_us = self.clock.micros();
 
         // The estimate is for the next request, which would be in flight too.
         let next_load = in_flight.saturating_add(1);
-        let latency = self.shared.samples.estimate(next_load, now_us / 1000);
+        let latency = estimate(&self.samples, next_load, now_us / 1000);
         Load {
             in_flight: in_flight.saturating_sub(self.streams_at(now_us)),
             latency,
@@ -124,6 +130,14 @@ impl Serving {
     /// Excludes the request from the durations, because failures are often fast.
     pub fn fail(&mut self) {
         self.is_sampled = false;
+    }
+
+    /// Returns the load without this request, which will have ended by the time that its caller
+    /// uses the report.
+    pub(super) fn load_of_others(&self) -> Load {
+        let mut load = self.shared.load(Samples::recent_estimate);
+        load.in_flight = load.in_flight.saturating_sub(1);
+        load
     }
 }
 

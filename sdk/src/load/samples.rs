@@ -15,6 +15,8 @@ use crate::endpoint::LONG_CALL_US;
 /// Number of samples that are kept, and that an estimate uses.
 const KEPT: usize = 24;
 const NEAREST: usize = 16;
+/// Number of loads whose last estimate is kept.
+const ESTIMATES_KEPT: usize = 16;
 /// Maximum age of a sample in units of 64 ms: half a minute.
 const AGE_MAX: u64 = 469;
 
@@ -34,6 +36,8 @@ pub(crate) struct Samples {
     next: AtomicU32,
     /// Duration in microseconds (32 bits), time (18), load (14). 0: empty.
     samples: [AtomicU64; KEPT],
+    /// The last estimates by their load, packed as the samples but with the time in milliseconds.
+    estimates: [AtomicU64; ESTIMATES_KEPT],
 }
 
 impl Default for Samples {
@@ -41,6 +45,7 @@ impl Default for Samples {
         Self {
             next: AtomicU32::new(0),
             samples: [const { AtomicU64::new(0) }; KEPT],
+            estimates: [const { AtomicU64::new(0) }; ESTIMATES_KEPT],
         }
     }
 }
@@ -104,6 +109,25 @@ impl Samples {
 
         // Both limits are a quarter.
         quick * 4 < all && long * 4 >= open.min(KEPT as u32)
+    }
+
+    /// As [`Self::estimate`], but repeats an estimate for the same load within its millisecond. An
+    /// estimate costs a busy server more than any other step of a request.
+    pub(crate) fn recent_estimate(&self, load: u32, now_ms: u64) -> u32 {
+        let load = load.clamp(1, LOAD_MAX);
+        let slot = &self.estimates[load as usize % ESTIMATES_KEPT];
+        let time_and_load = ((now_ms & TIME_MASK) << LOAD_BITS) | u64::from(load);
+
+        // The first sample takes effect at once.
+        let last = slot.load(Relaxed);
+        let last_us = (last >> 32) as u32;
+        if last as u32 == time_and_load as u32 && last_us > 0 {
+            return last_us;
+        }
+
+        let micros = self.estimate(load, now_ms);
+        slot.store((u64::from(micros) << 32) | time_and_load, Relaxed);
+        micros
     }
 
     /// Estimates the latency that this server reports to its callers, in microseconds: how long a
@@ -170,6 +194,20 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn an_estimate_is_repeated_only_for_its_load_and_millisecond() {
+        let samples = Samples::default();
+        assert_eq!(samples.recent_estimate(1, 7), 0);
+        samples.note(1, 100, 7);
+        assert_eq!(samples.recent_estimate(1, 7), 100);
+
+        samples.note(1, 300, 7);
+        assert_eq!(samples.recent_estimate(1, 7), 100);
+        assert_eq!(samples.recent_estimate(2, 7), 200);
+        assert_eq!(samples.recent_estimate(1, 8), 200);
+        assert_eq!(samples.recent_estimate(17, 8), samples.estimate(17, 8));
+    }
 
     #[test]
     fn estimates_use_samples_at_a_similar_load() {

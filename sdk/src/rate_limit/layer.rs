@@ -66,7 +66,8 @@ where
     }
 }
 
-fn refusal<R: Default>(as_grpc: bool) -> Response<R> {
+/// Builds the response to a request beyond the limits.
+pub(crate) fn refusal<R: Default>(as_grpc: bool) -> Response<R> {
     let mut response = Response::default();
     let headers = response.headers_mut();
     headers.insert(

@@ -5,5 +5,7 @@ mod follow;
 mod layer;
 mod limiter;
 
+#[cfg(feature = "axum")]
+pub(crate) use layer::refusal;
 pub use layer::{RateLimit, RateLimitLayer};
 pub use limiter::RateLimiter;

@@ -2,11 +2,10 @@
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
-use axum::middleware::from_fn;
 use tokio_util::either::Either;
 use tonic::service::Routes;
 use tonic::transport::server::{Connected, TcpConnectInfo};
-use tower::util::MapRequestLayer;
+use tower::service_fn;
 
 use crate::axum::mesh::{Accepted, Peer, enforce};
 use crate::mesh::{Caller, MeshStream};
@@ -33,13 +32,9 @@ impl Connected for Accepted {
 
 /// Puts the intentions in front of the routes.
 pub(super) fn enforced(routes: Routes) -> Routes {
-    let router = Router::new().fallback_service(routes.into_axum_router());
-    Routes::from(
-        router
-            .layer(from_fn(enforce))
-            .layer(MapRequestLayer::new(split_connect_info)),
-    )
-    .prepare()
+    let router = routes.into_axum_router();
+    let service = service_fn(move |request| enforce(split_connect_info(request), router.clone()));
+    Routes::from(Router::new().fallback_service(service)).prepare()
 }
 
 fn split_connect_info(mut request: Request) -> Request {

@@ -14,7 +14,6 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpConnectInfo;
-use tower::util::MapRequestLayer;
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -61,10 +60,8 @@ where
         + 'static,
     B: http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
 {
-    // The layers of `Serve` wrap an axum router, so the routes become one and are converted back.
-    let router = routes
-        .into_axum_router()
-        .layer(MapRequestLayer::new(add_connect_info));
+    // `Serve` wraps an axum router, so the routes become one and are converted back.
+    let router = routes.into_axum_router();
 
     Serve::new(listener, router, |acceptor, router, stop| {
         let routes = Routes::from(router).prepare();
@@ -83,6 +80,7 @@ where
         }
         .err_into()
     })
+    .adapting(add_connect_info)
     .declaring("grpc")
 }
 
@@ -93,7 +91,7 @@ fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<L::Io, Infall
 }
 
 /// Gives the caller's address to axum handlers among the routes.
-fn add_connect_info(mut request: axum::extract::Request) -> axum::extract::Request {
+fn add_connect_info(request: &mut axum::extract::Request) {
     if let Some(address) = request
         .extensions()
         .get()
@@ -101,5 +99,4 @@ fn add_connect_info(mut request: axum::extract::Request) -> axum::extract::Reque
     {
         request.extensions_mut().insert(ConnectInfo(address));
     }
-    request
 }

@@ -75,6 +75,29 @@ impl FlightLayer {
     pub fn is_leaving(&self) -> bool {
         self.leaving.load(Relaxed)
     }
+
+    /// Counts a request.
+    pub(crate) fn enter(&self) -> InFlightRequest {
+        self.in_flight.enter()
+    }
+
+    /// Lets a response hold its request, which was of this version of HTTP.
+    pub(crate) fn respond<B: Body>(
+        &self,
+        mut response: Response<B>,
+        version: Version,
+        request: InFlightRequest,
+    ) -> Response<HeldBody<B, InFlightRequest>> {
+        // Checked at the response, because a long request may have started before the instance
+        // began to leave.
+        let is_closable = version <= Version::HTTP_11 && !response.status().is_informational();
+        if is_closable && self.is_leaving() {
+            response
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        HeldBody::classify(response, request)
+    }
 }
 
 impl<S> Layer<S> for FlightLayer {
@@ -109,22 +132,14 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let mut guard = self.layer.in_flight.enter();
+        let mut guard = self.layer.enter();
         let layer = self.layer.clone();
-        let closable = request.version() <= Version::HTTP_11;
+        let version = request.version();
 
         let pending = self.inner.call(request);
         Box::pin(async move {
-            let mut response = pending.await.inspect_err(|_| guard.fail())?;
-
-            // Checked at the response, because a long request may have started before the instance
-            // began to leave.
-            if closable && layer.is_leaving() && !response.status().is_informational() {
-                response
-                    .headers_mut()
-                    .insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            Ok(HeldBody::classify(response, guard))
+            let response = pending.await.inspect_err(|_| guard.fail())?;
+            Ok(layer.respond(response, version, guard))
         })
     }
 }
