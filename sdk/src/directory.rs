@@ -133,6 +133,15 @@ impl Directory {
         })
     }
 
+    /// Returns a number that changes when balancers from [`Self::balancer`] stop getting updates.
+    #[cfg(feature = "reqwest")]
+    pub(crate) fn generation(&self) -> u64 {
+        match &self.source {
+            Source::Client(client) => client.generation(),
+            Source::Fixed(_) => 0,
+        }
+    }
+
     /// Returns the balancer of a service. The balancer of an unknown service has no endpoint.
     ///
     /// # Errors

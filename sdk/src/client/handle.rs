@@ -2,6 +2,7 @@
 //! started.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::DropGuard;
 
 use super::base::Base;
+use super::service::CallsByName;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
@@ -19,7 +21,6 @@ use crate::error::Error;
 use crate::name::Selector;
 use crate::net::{RequestBody, Tasks};
 use crate::registry::{Api, Presence, RegistryHandle};
-use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
 use crate::snapshot::Snapshot;
 use crate::watch::{Listing, Watch, WatchHandle};
@@ -33,8 +34,7 @@ const RECENT: Duration = Duration::from_secs(30);
 pub struct Client {
     pub(super) base: Arc<Base>,
     pub(super) started: Arc<Started>,
-    /// The results of [`Self::service`], by lower-case name.
-    pub(super) services: Arc<Mutex<HashMap<String, ServiceClient>>>,
+    pub(super) by_name: Arc<CallsByName>,
 }
 
 /// The tasks and watches that a client has started. They end with the last clone of the client.
@@ -57,6 +57,8 @@ pub(super) struct Started {
     pub(super) rate_limited: Mutex<HashSet<String>>,
     /// The rules that calls follow, by watch and settings.
     pub(super) service_rules: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
+    /// Rises after the client has stopped updating any balancer.
+    generation: AtomicU64,
 }
 
 /// The thread that sends heartbeats, with its own connections. It is not the thread of the watches,
@@ -215,7 +217,7 @@ impl Client {
             let client = Client {
                 started: started.upgrade().ok_or(Error::Closed)?,
                 base: Arc::clone(&base),
-                services: Arc::default(),
+                by_name: Arc::default(),
             };
             client.watch_in(service, listing)
         });
@@ -259,9 +261,15 @@ impl Client {
             .retain(|((_, service), _), _| *service != forgotten);
 
         // Several names, such as those with a tag, may stand for this service.
-        self.services
-            .lock()
-            .retain(|name, _| watched_name(name).is_some_and(|other| other != forgotten));
+        self.by_name
+            .retain(|name| watched_name(name).is_some_and(|other| other != forgotten));
+        self.started.generation.fetch_add(1, Ordering::Release);
+    }
+
+    /// Returns a number that changes at each [`Self::forget`], and at the shutdown.
+    #[cfg(feature = "reqwest")]
+    pub(crate) fn generation(&self) -> u64 {
+        self.started.generation.load(Ordering::Acquire)
     }
 
     /// Returns the key and the handle of a watch. The first watch starts the traffic summaries.
@@ -365,8 +373,9 @@ impl Client {
 
         let registry = &self.base.registry;
         registry.shutdown().cancel();
-        self.services.lock().clear();
+        self.by_name.retain(|_| false);
         self.started.watched.forget_all();
+        self.started.generation.fetch_add(1, Ordering::Release);
 
         // The tasks need the token to deregister their instances, so the logout comes after them.
         registry.tasks().wait().await;
@@ -428,7 +437,7 @@ impl ClientBuilder {
         Ok(Client {
             base: Arc::new(Base::new(self)?),
             started: Arc::default(),
-            services: Arc::default(),
+            by_name: Arc::default(),
         })
     }
 }

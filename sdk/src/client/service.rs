@@ -1,12 +1,32 @@
 //! Calls to a service by its name: with a request builder, or over a TCP connection.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::handle::Client;
 use crate::balance::{BalancerSettings, PickRequest, Policy};
 use crate::call::{ConnectSettings, Connector, HttpSettings, ServiceStream};
 use crate::error::Error;
 use crate::request::{ServiceClient, Target};
+
+/// What [`Client::service`] and [`Client::connect`] have built.
+#[derive(Default)]
+pub(super) struct CallsByName {
+    services: ByName<ServiceClient>,
+    connectors: ByName<Arc<Connector>>,
+}
+
+/// By the lower-case name of a service.
+type ByName<T> = Mutex<HashMap<String, T>>;
+
+impl CallsByName {
+    pub(super) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
+        self.services.lock().retain(|name, _| is_kept(name));
+        self.connectors.lock().retain(|name, _| is_kept(name));
+    }
+}
 
 impl Client {
     /// Returns the HTTP client of a service with default settings. Calling this again is cheap: the
@@ -15,17 +35,9 @@ impl Client {
     /// # Errors
     /// As [`Self::watch`].
     pub fn service(&self, name: &str) -> Result<ServiceClient, Error> {
-        let key = name.to_ascii_lowercase();
-        let mut services = self.services.lock();
-        if let Some(service) = services.get(&key) {
-            return Ok(service.clone());
-        }
-
-        // The stored value keeps its client alive, so that client must not refer to the map.
-        let mut detached = self.clone();
-        detached.services = Arc::default();
-        let service = detached.service_with(name, Policy::default(), HttpSettings::default())?;
-        Ok(services.entry(key).or_insert(service).clone())
+        self.get_or_build(&self.by_name.services, name, |client| {
+            client.service_with(name, Policy::default(), HttpSettings::default())
+        })
     }
 
     /// Returns an HTTP client of a service with its own settings and connections; keep it for many
@@ -76,9 +88,30 @@ impl Client {
     /// # Errors
     /// As [`Client::watch`], and [`Error::Call`] when no connection could be opened.
     pub async fn connect(&self, service: &str) -> Result<ServiceStream, Error> {
-        let balancer = self.balancer(service, Policy::default())?;
-        let budget = Arc::clone(self.retry_budget());
-        let connector = Connector::with(balancer, ConnectSettings::default(), budget);
+        let connector = self.get_or_build(&self.by_name.connectors, service, |client| {
+            let balancer = client.balancer(service, Policy::default())?;
+            let budget = Arc::clone(client.retry_budget());
+            Ok(Connector::with(balancer, ConnectSettings::default(), budget).into())
+        })?;
         Ok(connector.connect(&PickRequest::any()).await?)
+    }
+
+    fn get_or_build<T: Clone>(
+        &self,
+        built: &ByName<T>,
+        name: &str,
+        build: impl FnOnce(&Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let key = name.to_ascii_lowercase();
+        let mut built = built.lock();
+        if let Some(value) = built.get(&key) {
+            return Ok(value.clone());
+        }
+
+        // The stored value keeps its client alive, so that client must not refer to the map.
+        let mut detached = self.clone();
+        detached.by_name = Arc::default();
+        let value = build(&detached)?;
+        Ok(built.entry(key).or_insert(value).clone())
     }
 }

@@ -18,13 +18,13 @@ use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, Url};
 use reqwest_middleware::{Error, Middleware, Next, Result};
 
+use super::destinations::Destinations;
+use super::endpoint_urls::EndpointUrls;
 use super::proxy::Proxies;
 use super::redirect::service_of;
 use super::transport::Sender;
 use crate::balance::{Balancer, PickRequest};
-use crate::call::{
-    CallPlan, Deadline, Destination, HttpSettings, PlaintextCall, Subject, TimeLimits, Upstream,
-};
+use crate::call::{CallPlan, Deadline, HttpSettings, Subject, TimeLimits, Upstream};
 use crate::directory::Directory;
 use crate::error::{CallError, Reason};
 use crate::net::{Dialer, Protocol, ReplayBody};
@@ -78,9 +78,9 @@ use crate::retry::RetryBudget;
 /// ```
 #[derive(Clone)]
 pub struct Balance {
-    directory: Directory,
+    destinations: Arc<Destinations>,
+    urls: Arc<EndpointUrls>,
     settings: HttpSettings,
-    budget: Arc<RetryBudget>,
     /// None if connections are left to reqwest.
     proxies: Option<Arc<Proxies>>,
     address_as_host: bool,
@@ -111,9 +111,9 @@ impl Balance {
         let settings = HttpSettings::without_timeout(attempts_max);
         let proxies = Some(Arc::new(Proxies::from_env(None)));
         Self {
-            directory: directory.into(),
+            destinations: Arc::new(Destinations::new(directory.into(), budget)),
+            urls: Arc::default(),
             settings,
-            budget,
             proxies,
             address_as_host: false,
             upstreams: Arc::default(),
@@ -184,12 +184,7 @@ impl Balance {
         let Some(service) = service_of(request.url()) else {
             return next.run(request, extensions).await;
         };
-        let balancer = self
-            .directory
-            .balancer(service)
-            .map_err(Error::middleware)?;
-        let budget = Arc::clone(&self.budget);
-        let destination = Destination::of_adapter(PlaintextCall::Reqwest, balancer, budget);
+        let destination = self.destinations.of(service).map_err(Error::middleware)?;
 
         // With `address_as_host`, reqwest derives `Host` from the endpoint's address, unless the
         // caller has set the header. Check that now, because `take_parts` adds a missing `Host`.
@@ -232,6 +227,7 @@ impl Balance {
         let sender = Sender {
             template: request,
             next,
+            urls: &self.urls,
             extensions: Mutex::new(extensions),
             proxies,
             host_from_url,
@@ -265,7 +261,7 @@ impl Balance {
 impl fmt::Debug for Balance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Balance")
-            .field("directory", &self.directory)
+            .field("directory", &self.destinations.directory)
             .finish_non_exhaustive()
     }
 }

@@ -5,6 +5,8 @@
 //! unchanged that are not services.
 
 mod balance;
+mod destinations;
+mod endpoint_urls;
 mod progress;
 mod proxy;
 mod redirect;

@@ -4,11 +4,15 @@
 //! A connection must look at the body before it writes the head, which announces that body. So a
 //! request whose body was dropped unseen has reached no server.
 
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use http_body::{Body, Frame, SizeHint};
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// How far a request has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,49 +29,104 @@ pub(super) enum Stage {
 /// A body that reports its stage.
 pub(super) struct Observed<B> {
     body: B,
-    stage: watch::Sender<Stage>,
+    state: Arc<Mutex<State>>,
 }
 
 /// The observer's end.
-pub(super) struct Progress(watch::Receiver<Stage>);
+pub(super) struct Progress(Arc<Mutex<State>>);
+
+struct State {
+    stage: Stage,
+    connecting_since: Option<Instant>,
+    is_dropped: bool,
+    /// The task in [`Progress::final_stage`]. A request that succeeds wakes no task.
+    waiter: Option<Waker>,
+}
+
+impl State {
+    fn is_final(&self) -> bool {
+        self.is_dropped || self.stage >= Stage::Sending
+    }
+}
 
 pub(super) fn observe<B>(body: B) -> (Observed<B>, Progress) {
-    let (stage, receiver) = watch::channel(Stage::Middleware);
-    (Observed { body, stage }, Progress(receiver))
+    let state = Arc::new(Mutex::new(State {
+        stage: Stage::Middleware,
+        connecting_since: None,
+        is_dropped: false,
+        waiter: None,
+    }));
+    let progress = Progress(Arc::clone(&state));
+    (Observed { body, state }, progress)
 }
 
 impl Progress {
     pub(super) fn stage(&self) -> Stage {
-        *self.0.borrow()
+        self.0.lock().stage
     }
 
     /// Returns how far a failed or cancelled request has come. reqwest may still hold its body and
     /// send it, so this waits until the sending has begun or the body is dropped.
-    pub(super) async fn final_stage(&mut self) -> Stage {
-        self.until(Stage::Sending).await
+    pub(super) async fn final_stage(&self) -> Stage {
+        poll_fn(|cx| {
+            let mut state = self.0.lock();
+            if state.is_final() {
+                return Poll::Ready(state.stage);
+            }
+            state.waiter = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await
     }
 
-    /// Waits until a stage is reached or the body is dropped, and returns the stage then.
-    pub(super) async fn until(&mut self, wanted: Stage) -> Stage {
-        let reached = self
-            .0
-            .wait_for(|stage| *stage >= wanted)
-            .await
-            .map(|stage| *stage);
-        reached.unwrap_or_else(|_body_dropped| self.stage())
+    /// Returns the timeout if reqwest waits longer than that for a connection. It may return none
+    /// long after the connection was made.
+    pub(super) async fn connect_timed_out(&self, timeout: Option<Duration>) -> Option<Duration> {
+        let timeout = timeout?;
+        let mut left = timeout;
+        loop {
+            tokio::time::sleep(left).await;
+
+            let state = self.0.lock();
+            if state.is_final() {
+                return None;
+            }
+            // The time in later middlewares does not count.
+            let waited = state.connecting_since.map(|since| since.elapsed());
+            if waited.is_some_and(|waited| waited >= timeout) {
+                return Some(timeout);
+            }
+            left = timeout - waited.unwrap_or_default();
+        }
     }
 }
 
 impl<B> Observed<B> {
     /// Advances to a stage; never goes back.
     fn reach(&self, next: Stage) {
-        self.stage.send_if_modified(|stage| {
-            let is_later = next > *stage;
-            if is_later {
-                *stage = next;
+        self.change(|state| {
+            if state.stage < next && next == Stage::Connecting {
+                state.connecting_since = Some(Instant::now());
             }
-            is_later
+            state.stage = state.stage.max(next);
         });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state.lock();
+        change(&mut state);
+
+        let waiter = state.waiter.take();
+        drop(state);
+        if let Some(waiter) = waiter {
+            waiter.wake();
+        }
+    }
+}
+
+impl<B> Drop for Observed<B> {
+    fn drop(&mut self) {
+        self.change(|state| state.is_dropped = true);
     }
 }
 
@@ -91,5 +150,47 @@ impl<B: Body + Unpin> Body for Observed<B> {
     fn size_hint(&self) -> SizeHint {
         self.reach(Stage::Connecting);
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http_body_util::Empty;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    #[tokio::test(start_paused = true)]
+    async fn the_connect_timeout_begins_after_the_later_middlewares() {
+        let (body, progress) = observe(Empty::<Bytes>::new());
+        let begun = Instant::now();
+        let in_middleware = Duration::from_secs(5);
+        let sending = async {
+            tokio::time::sleep(in_middleware).await;
+            body.size_hint()
+        };
+
+        let (timed_out, _) = tokio::join!(progress.connect_timed_out(Some(TIMEOUT)), sending);
+        assert_eq!(timed_out, Some(TIMEOUT));
+        assert_eq!(begun.elapsed(), in_middleware + TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_is_being_sent_has_no_connect_timeout() {
+        let (body, progress) = observe(Empty::<Bytes>::new());
+        body.size_hint();
+        body.is_end_stream();
+        assert_eq!(progress.connect_timed_out(Some(TIMEOUT)).await, None);
+        assert_eq!(progress.final_stage().await, Stage::Sending);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_stage_is_final_when_the_body_is_dropped() {
+        let (body, progress) = observe(Empty::<Bytes>::new());
+        body.size_hint();
+        tokio::spawn(async move { drop(body) });
+        assert_eq!(progress.final_stage().await, Stage::Connecting);
     }
 }

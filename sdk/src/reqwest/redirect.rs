@@ -68,12 +68,11 @@ pub(super) fn has_misled(host: &HeaderValue, endpoint: &Url, reached: &Url) -> b
     static NO_URL: LazyLock<Url> =
         LazyLock::new(|| Response::from(http::Response::new("")).url().clone());
 
-    reached.origin() != endpoint.origin() && host != reached.authority() && *reached != *NO_URL
-}
-
-/// Returns a copy of a request that changes nothing, and so may be sent twice.
-pub(super) fn copy_if_safe(request: &Request) -> Option<Request> {
-    request.method().is_safe().then(|| request.try_clone())?
+    // The first test is the cheapest, and decides if there was no redirect.
+    reached != endpoint
+        && reached.origin() != endpoint.origin()
+        && host != reached.authority()
+        && *reached != *NO_URL
 }
 
 /// Returns a copy of a request whose body is a stream, so that reqwest returns a redirect that needs

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, ResponseBuilderExt, Url};
 use reqwest_middleware::{Error, Next};
 
-use super::progress::{Progress, Stage, observe};
+use super::endpoint_urls::EndpointUrls;
+use super::progress::{Stage, observe};
 use super::proxy::Proxies;
 use super::redirect::{self, REDIRECTS_MAX};
 use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport, with_time_to_resolve};
@@ -27,6 +28,7 @@ pub(super) struct Sender<'a> {
     /// The request without its headers and body.
     pub(super) template: Request,
     pub(super) next: Next<'a>,
+    pub(super) urls: &'a EndpointUrls,
     /// The caller's extensions, which get what later middlewares add.
     pub(super) extensions: Mutex<&'a mut Extensions>,
     /// None unless the request is known to go to its endpoint directly.
@@ -65,10 +67,12 @@ impl Transport<Body> for Sender<'_> {
         _fresh: bool,
     ) -> Result<Lease, ConnectError> {
         let authority = member.endpoint().authority();
-        let url =
-            Url::parse(&format!("http://{authority}")).map_err(|error| ConnectError::Tcp {
+        let url = self
+            .urls
+            .of(authority)
+            .map_err(|source| ConnectError::Tcp {
                 authority: authority.to_owned(),
-                source: io::Error::new(io::ErrorKind::InvalidInput, error),
+                source,
             })?;
         let timeout = bounds.connect_timeout.filter(|_| self.proxies.is_some());
         Ok(Lease {
@@ -120,13 +124,16 @@ impl Transport<Body> for Sender<'_> {
             Some(Body::wrap(body))
         };
 
+        let copy = request.try_clone();
         let keeps_host = !self.host_from_url && !self.has_own_host;
         let host = request.headers().get(HOST).filter(|_| keeps_host).cloned();
-        let copy = host.as_ref().and_then(|_| redirect::copy_if_safe(&request));
 
-        let mut response = self.exchange(lease, request, upload).await?;
+        let mut response = self.exchange(lease, request, copy.as_ref(), upload).await?;
         if host.is_some_and(|host| redirect::has_misled(&host, &lease.url, response.url())) {
-            response = self.repeat_without_host(copy, response).await?;
+            // Only a request that changes nothing may be sent twice.
+            let copy = copy.filter(|copy| copy.method().is_safe());
+            // Boxed, to keep the future of other calls small.
+            response = Box::pin(self.repeat_without_host(copy, response)).await?;
         }
         let final_url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
@@ -138,13 +145,7 @@ impl Transport<Body> for Sender<'_> {
             load::take_hop_headers(&mut response);
         }
 
-        // The caller's `Response::url` reads a private extension of reqwest, which only this
-        // builder method can create. So build an empty response, and copy its extensions.
-        if let Ok(with_url) = http::Response::builder().url(final_url).body(()) {
-            response
-                .extensions_mut()
-                .extend(with_url.into_parts().0.extensions);
-        }
+        set_url(response.extensions_mut(), final_url);
         Ok(response.map(|body| body.map_err(Cause::from as _)))
     }
 }
@@ -155,7 +156,7 @@ impl Sender<'_> {
     /// wrapped in an observer that reports how far the request has come: its `Stage`.
     ///
     /// The wrapped body is a stream, which cannot be cloned. That breaks two things, which are
-    /// repaired by sending a copy with the original body, if that body is not a stream too:
+    /// repaired by sending `copy`, which has the original body, unless that is a stream too:
     /// - reqwest does not follow a redirect that needs the body again, such as 307. The copy
     ///   follows it, if it stays on the same endpoint.
     /// - A later middleware may reject a request that it cannot clone. The copy is sent if a
@@ -164,15 +165,16 @@ impl Sender<'_> {
         &self,
         lease: &Lease,
         mut request: Request,
+        copy: Option<&Request>,
         upload: Option<&Upload<Body>>,
     ) -> Result<Response, SendFailure<Body>> {
-        let copy = request.try_clone();
-        let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
+        let (body, progress) = observe(request.body_mut().take().unwrap_or_default());
         *request.body_mut() = Some(Body::wrap(body));
 
-        let result = tokio::select! {
+        let mut result = tokio::select! {
+            biased;
             result = self.execute(request) => result,
-            Some(timeout) = connect_timed_out(&mut progress, lease.connect_timeout) => {
+            Some(timeout) = progress.connect_timed_out(lease.connect_timeout) => {
                 let stage = progress.final_stage().await;
                 return Err(connect_timeout_failure(lease, timeout, stage));
             }
@@ -189,13 +191,20 @@ impl Sender<'_> {
             stage = Stage::Redirected;
         }
 
-        let is_middleware_error = matches!(result, Err(Error::Middleware(_)));
-        let result = match (copy, stage) {
-            // The copy has no observer, so its failure is never taken for `Unreachable`.
-            (Some(copy), Stage::Middleware) if is_middleware_error => self.execute(copy).await,
-            (Some(copy), Stage::Redirected) => self.follow_redirects(copy, result).await,
-            _ => result,
-        };
+        // The copy has no observer, so its failure is never taken for `Unreachable`. The futures
+        // are boxed, to keep that of other calls small.
+        let was_rejected =
+            stage == Stage::Middleware && matches!(result, Err(Error::Middleware(_)));
+        let may_lead_on = stage == Stage::Redirected
+            && result
+                .as_ref()
+                .ok()
+                .is_none_or(|it| it.status().is_redirection());
+        if was_rejected && let Some(copy) = copy.and_then(Request::try_clone) {
+            result = Box::pin(self.execute(copy)).await;
+        } else if may_lead_on && let Some(copy) = copy.and_then(Request::try_clone) {
+            result = Box::pin(self.follow_redirects(copy, result)).await;
+        }
         result.map_err(|error| classify_failure(error, stage, self.template.method(), upload))
     }
 
@@ -290,14 +299,19 @@ impl Sender<'_> {
     }
 }
 
-/// Returns the timeout if reqwest waits longer than that for a connection.
-async fn connect_timed_out(progress: &mut Progress, timeout: Option<Duration>) -> Option<Duration> {
-    let timeout = timeout?;
-    progress.until(Stage::Connecting).await;
-    tokio::time::timeout(timeout, progress.until(Stage::Sending))
-        .await
-        .is_err()
-        .then_some(timeout)
+/// Sets the private extension of reqwest that the caller's `Response::url` reads. Only a builder
+/// can create it, so the extensions pass through one.
+fn set_url(extensions: &mut Extensions, url: Url) {
+    let mut builder = http::Response::builder();
+    swap_extensions(&mut builder, extensions);
+    swap_extensions(&mut builder.url(url), extensions);
+}
+
+fn swap_extensions(builder: &mut http::response::Builder, extensions: &mut Extensions) {
+    // A builder lacks them only after an invalid status or header.
+    if let Some(of_builder) = builder.extensions_mut() {
+        std::mem::swap(of_builder, extensions);
+    }
 }
 
 /// Builds the failure of an attempt that was cancelled because it got no connection in time.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use callboard::balance::{PickRequest, Policy};
 use callboard::call::{ConnectSettings, Connector, Reason, RetryBudget};
+use callboard::testing::Registry;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -151,4 +152,20 @@ async fn a_connection_leaves_a_large_zone_that_refuses() {
         .connect(&callboard::balance::PickRequest::any())
         .await;
     assert_eq!(stream.unwrap().endpoint().zone(), Some("b"));
+}
+
+#[tokio::test]
+async fn a_client_connects_to_a_forgotten_service_until_its_shutdown() {
+    let registry = Registry::start();
+    registry.add("db", "old", echo_bytes().await.port());
+    let client = registry.client().unwrap();
+    assert_eq!(client.connect("db").await.unwrap().endpoint().id(), "old");
+
+    client.forget("db");
+    registry.remove("old");
+    registry.add("db", "new", echo_bytes().await.port());
+    assert_eq!(client.connect("db").await.unwrap().endpoint().id(), "new");
+
+    client.shutdown().await;
+    assert!(client.connect("db").await.is_err());
 }

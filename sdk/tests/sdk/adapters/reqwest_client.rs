@@ -7,6 +7,7 @@ use callboard::Directory;
 use callboard::balance::{Policy, hash};
 use callboard::call::{Reason, RetryBudget};
 use callboard::reqwest::Balance;
+use callboard::testing::Registry;
 use callboard::tower::HashKey;
 use callboard::watch::Catalog;
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error};
@@ -256,4 +257,27 @@ async fn a_hash_key_selects_an_endpoint_and_other_hosts_are_not_balanced() {
             .unwrap(),
         format!("GET /out {}", backends[0].0)
     );
+}
+
+#[tokio::test]
+async fn a_forgotten_service_is_watched_again_until_the_shutdown() {
+    let [old, new] = [echo().await.0.port(), echo().await.0.port()];
+    let registry = Registry::start();
+    registry.add("users", "old", old);
+    let callboard = registry.client().unwrap();
+    let client = client(Balance::new(&callboard));
+    let call = || client.get("http://users/").send();
+    for _ in 0..2 {
+        assert_eq!(call().await.unwrap().url().port(), Some(old));
+    }
+
+    callboard.forget("users");
+    registry.remove("old");
+    registry.add("users", "new", new);
+    for _ in 0..2 {
+        assert_eq!(call().await.unwrap().url().port(), Some(new));
+    }
+
+    callboard.shutdown().await;
+    assert!(call().await.is_err());
 }
