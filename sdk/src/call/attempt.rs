@@ -131,8 +131,8 @@ impl<T> AttemptSettings<'_, T> {
 
         let mut resent = None;
         let span = open.span.0.clone();
-        let result = self
-            .send(&mut open, request, &mut resent)
+        // Pinned, because `instrument` would copy the whole future.
+        let result = pin!(self.send(&mut open, request, &mut resent))
             .instrument(span)
             .await;
 

@@ -44,8 +44,10 @@ fn normalize_for_http1<B>(request: &mut Request<B>) -> Result<bool, Cause> {
     *request.version_mut() = Version::HTTP_11;
 
     if let Some(authority) = request.uri().authority() {
-        let host = HeaderValue::from_str(host_of(authority))?;
-        request.headers_mut().entry(HOST).or_insert(host);
+        if !has_header(request.headers(), &HOST) {
+            let host = HeaderValue::from_str(host_of(authority))?;
+            request.headers_mut().insert(HOST, host);
+        }
 
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = Uri::from(path.unwrap_or_else(root_path));
