@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::DropGuard;
 
 use super::base::Base;
-use super::service::CallsByName;
+use super::calls_by_name::CallsByName;
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{

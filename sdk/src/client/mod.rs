@@ -20,6 +20,7 @@ pub(crate) mod acme;
 mod agent;
 mod base;
 mod call_source;
+mod calls_by_name;
 mod catalog;
 mod config_entry;
 mod event;

@@ -1,32 +1,13 @@
 //! Calls to a service by its name: with a request builder, or over a TCP connection.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
+use super::calls_by_name::ByName;
 use super::handle::Client;
 use crate::balance::{BalancerSettings, PickRequest, Policy};
 use crate::call::{ConnectSettings, Connector, HttpSettings, ServiceStream};
 use crate::error::Error;
 use crate::request::{ServiceClient, Target};
-
-/// What [`Client::service`] and [`Client::connect`] have built.
-#[derive(Default)]
-pub(super) struct CallsByName {
-    services: ByName<ServiceClient>,
-    connectors: ByName<Arc<Connector>>,
-}
-
-/// By the lower-case name of a service.
-type ByName<T> = Mutex<HashMap<String, T>>;
-
-impl CallsByName {
-    pub(super) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
-        self.services.lock().retain(|name, _| is_kept(name));
-        self.connectors.lock().retain(|name, _| is_kept(name));
-    }
-}
 
 impl Client {
     /// Returns the HTTP client of a service with default settings. Calling this again is cheap: the
