@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::calls_by_name::ByName;
 use super::handle::Client;
 use crate::balance::{BalancerSettings, PickRequest, Policy};
 use crate::call::{ConnectSettings, Connector, HttpSettings, ServiceStream};
@@ -15,17 +16,9 @@ impl Client {
     /// # Errors
     /// As [`Self::watch`].
     pub fn service(&self, name: &str) -> Result<ServiceClient, Error> {
-        let key = name.to_ascii_lowercase();
-        let mut services = self.services.lock();
-        if let Some(service) = services.get(&key) {
-            return Ok(service.clone());
-        }
-
-        // The stored value keeps its client alive, so that client must not refer to the map.
-        let mut detached = self.clone();
-        detached.services = Arc::default();
-        let service = detached.service_with(name, Policy::default(), HttpSettings::default())?;
-        Ok(services.entry(key).or_insert(service).clone())
+        self.get_or_build(&self.by_name.services, name, |client| {
+            client.service_with(name, Policy::default(), HttpSettings::default())
+        })
     }
 
     /// Returns an HTTP client of a service with its own settings and connections; keep it for many
@@ -76,9 +69,30 @@ impl Client {
     /// # Errors
     /// As [`Client::watch`], and [`Error::Call`] when no connection could be opened.
     pub async fn connect(&self, service: &str) -> Result<ServiceStream, Error> {
-        let balancer = self.balancer(service, Policy::default())?;
-        let budget = Arc::clone(self.retry_budget());
-        let connector = Connector::with(balancer, ConnectSettings::default(), budget);
+        let connector = self.get_or_build(&self.by_name.connectors, service, |client| {
+            let balancer = client.balancer(service, Policy::default())?;
+            let budget = Arc::clone(client.retry_budget());
+            Ok(Connector::with(balancer, ConnectSettings::default(), budget).into())
+        })?;
         Ok(connector.connect(&PickRequest::any()).await?)
+    }
+
+    fn get_or_build<T: Clone>(
+        &self,
+        built: &ByName<T>,
+        name: &str,
+        build: impl FnOnce(&Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let key = name.to_ascii_lowercase();
+        let mut built = built.lock();
+        if let Some(value) = built.get(&key) {
+            return Ok(value.clone());
+        }
+
+        // The stored value keeps its client alive, so that client must not refer to the map.
+        let mut detached = self.clone();
+        detached.by_name = Arc::default();
+        let value = build(&detached)?;
+        Ok(built.entry(key).or_insert(value).clone())
     }
 }
