@@ -144,8 +144,10 @@ impl Registry {
         // The mesh table is derived from the row, and checks show its service and tags.
         if let Some(known) = &known {
             self.mesh.leave(&place, known);
+            change.touch_mesh_of(known);
         }
         self.mesh.join(&place, &instance);
+        change.touch_mesh_of(&instance);
         if known
             .is_some_and(|known| known.service != instance.service || known.tags != instance.tags)
         {
@@ -361,6 +363,7 @@ impl Registry {
         self.table_indexes.services = change.touch_on(key, Topic::Services);
         self.note_gone(key, id, change);
         self.mesh.leave(&place, &instance);
+        change.touch_mesh_of(&instance);
         self.leave_service(&instance.service, &place, change);
         true
     }
@@ -425,12 +428,10 @@ impl Registry {
     }
 
     pub(crate) fn bump_services_on(&mut self, key: &NodeName, change: &mut Change<'_>) {
-        let services: Vec<ServiceName> = self
-            .instances_on(key)
-            .map(|instance| instance.service.clone())
-            .collect();
-        for service in services {
-            self.bump_service(&service, None, change);
+        let instances: Vec<_> = self.instances_on(key).cloned().collect();
+        for instance in instances {
+            self.bump_service(&instance.service, None, change);
+            change.touch_mesh_of(&instance);
         }
     }
 
@@ -439,6 +440,9 @@ impl Registry {
             self.bump_services_on(key, change);
         } else {
             self.bump_service(&check.service, Some((key, &check.instance)), change);
+            if let Some(instance) = self.instances.get(&(key.clone(), check.instance.clone())) {
+                change.touch_mesh_of(instance);
+            }
         }
     }
 }
@@ -553,6 +557,19 @@ impl Registry {
                 self.checks
                     .get(&(node.clone(), instance.clone(), id.clone()))
             })
+    }
+
+    /// The checks with a status, by node and id.
+    pub fn checks_with(
+        &self,
+        status: CheckStatus,
+    ) -> Box<dyn Iterator<Item = &Arc<CheckRow>> + '_> {
+        match status {
+            CheckStatus::Passing => {
+                Box::new(self.checks().filter(move |check| check.status == status))
+            }
+            CheckStatus::Warning | CheckStatus::Critical => Box::new(self.checks.failing(status)),
+        }
     }
 
     /// The index of the last change of any instance.

@@ -166,6 +166,11 @@ impl Registry {
         self.config.of(kind)
     }
 
+    /// The entries that send calls to a service, directly or through other services.
+    pub fn configs_leading_to(&self, service: &str) -> impl Iterator<Item = &ConfigRow> + use<'_> {
+        self.config.rows.leading_to(service)
+    }
+
     /// The index of the last change or removal of any entry of a kind.
     #[must_use]
     pub fn config_index(&self, kind: EntryKind) -> Index {

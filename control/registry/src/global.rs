@@ -80,7 +80,7 @@ impl Registry {
             );
         }
 
-        for ((kind, name), row) in &self.config.rows {
+        for ((kind, name), row) in self.config.rows.iter() {
             rows.insert(
                 GlobalKey::Config(*kind, name.clone()),
                 GlobalRow::Config(row.body.clone()),

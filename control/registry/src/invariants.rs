@@ -158,7 +158,7 @@ impl Registry {
             "a check without its owner"
         );
 
-        for ((node, instance, id), check) in &self.checks {
+        for ((node, instance, id), check) in self.checks.iter() {
             let placed =
                 *id == check.id && *instance == check.instance && *node == check.node.folded();
             ensure!(
@@ -180,6 +180,15 @@ impl Registry {
             ensure!(
                 check.modified <= tables.checks,
                 "check {id} is newer than its table"
+            );
+        }
+
+        for status in [CheckStatus::Warning, CheckStatus::Critical] {
+            let found = self.checks().filter(|check| check.status == status);
+            ensure!(
+                found.eq(self.checks_with(status)),
+                "the list of checks that are {} is wrong",
+                status.as_str()
             );
         }
         Ok(())
@@ -226,7 +235,7 @@ impl Registry {
 
     /// Every entry has the right key, and the rules between entries hold.
     fn verify_config(&self) -> Result<(), String> {
-        for ((kind, name), row) in &self.config.rows {
+        for ((kind, name), row) in self.config.rows.iter() {
             let placed = row.entry.kind() == *kind && folded(row.entry.name()) == *name;
             ensure!(
                 placed,

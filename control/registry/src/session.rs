@@ -40,6 +40,7 @@ impl Registry {
 
         session.created = change.at;
         session.modified = change.touch(Topic::Sessions);
+        change.touch(Topic::Session(session.id.clone()));
         self.table_indexes.sessions = change.at;
         self.insert_session(Arc::new(session));
         Outcome::Done
@@ -77,6 +78,7 @@ impl Registry {
         self.sessions_on
             .remove(&(session.node.folded(), id.clone()));
         self.table_indexes.sessions = change.touch(Topic::Sessions);
+        change.touch(Topic::Session(id.clone()));
         self.end_queries_of(id, change);
         self.end_bridge_session(id, change);
 

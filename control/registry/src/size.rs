@@ -1,9 +1,13 @@
 //! The size of the registry, and which commands add to it. The leader's quota uses both; applying a
 //! command does not.
 
+use std::sync::Arc;
+
 use callboard_proto::check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;
-use callboard_proto::{Check, Index, Instance, NodeName};
+use callboard_proto::text::Text;
+use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, NodeName};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::Serialize;
@@ -12,6 +16,7 @@ use crate::command::{
     AclCommand, AcmeCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand,
     Registration, ReleaseCommand, RowVerb, TxnOp, Write,
 };
+use crate::row::CheckRow;
 use crate::state::Registry;
 use crate::table::ConfigRow;
 
@@ -23,22 +28,28 @@ const ROW_OVERHEAD: u64 = 256;
 pub struct SizeMeter {
     /// The tables as they were last measured.
     seen: Registry,
+    /// The same for the tables with indexes, of which only the rows are needed.
+    checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<CheckRow>>,
+    config: OrdMap<(EntryKind, Text), ConfigRow>,
     bytes: u64,
 }
 
 impl SizeMeter {
     /// The size in bytes, without [`Registry::kv_bytes`].
     pub fn measure(&mut self, now: &Registry) -> u64 {
-        let SizeMeter { seen, bytes } = self;
+        let SizeMeter {
+            seen,
+            checks,
+            config,
+            bytes,
+        } = self;
         track(bytes, &mut seen.nodes, &now.nodes, encoded);
         track(bytes, &mut seen.instances, &now.instances, encoded);
-        track(bytes, &mut seen.checks, &now.checks, encoded);
+        track(bytes, checks, &now.checks, encoded);
         track(bytes, &mut seen.decisions, &now.decisions, encoded);
         track(bytes, &mut seen.releases.rows, &now.releases.rows, encoded);
         track(bytes, &mut seen.sessions, &now.sessions, encoded);
-        track(bytes, &mut seen.config.rows, &now.config.rows, |row| {
-            encoded(&row.body)
-        });
+        track(bytes, config, &now.config.rows, |row| encoded(&row.body));
         track(bytes, &mut seen.queries.rows, &now.queries.rows, |row| {
             encoded(&row.body)
         });

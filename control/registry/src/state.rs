@@ -6,15 +6,16 @@ use callboard_proto::api::known_process::KnownProcess;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_proto::{CheckId, Index, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{CheckId, Index, Instance, InstanceId, Node, NodeName, ServiceName};
 use imbl::{OrdMap, OrdSet};
 
 use crate::command::PrimaryRow;
-use crate::row::{CheckRow, InstanceRow};
+use crate::row::InstanceRow;
 use crate::table::{
-    AclTables, AcmeRows, AutopilotRow, BridgeRow, ConfigTable, ConnectTable, CoordinateTable,
-    DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable, QueryTable, RecentKeys,
-    ReleaseTable, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    AclTables, AcmeRows, AutopilotRow, BridgeRow, CheckTable, ConfigTable, ConnectTable,
+    CoordinateTable, DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable,
+    QueryTable, RecentKeys, ReleaseTable, ServiceRow, SlotTable, Spool, Staged, TableIndexes,
+    Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -28,7 +29,7 @@ pub struct Registry {
     pub(crate) instances: OrdMap<(NodeName, InstanceId), Arc<InstanceRow>>,
     pub(crate) services: OrdMap<ServiceName, ServiceRow>,
     /// By node, instance (none for a check of the node) and id.
-    pub(crate) checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<CheckRow>>,
+    pub(crate) checks: CheckTable,
     /// The instance of each check; check ids are unique on a node.
     pub(crate) check_owners: OrdMap<(NodeName, CheckId), InstanceId>,
     /// By node and instance (none for the node itself).
@@ -90,6 +91,14 @@ impl Change<'_> {
     pub(crate) fn touch_on(&mut self, node: &NodeName, topic: Topic) -> Index {
         self.touched.add(Topic::Node(node.clone()));
         self.touch(topic)
+    }
+
+    /// Reports a change of an instance, its checks or its node to the readers of the service for
+    /// which it accepts mutual TLS, if there is one.
+    pub(crate) fn touch_mesh_of(&mut self, instance: &Instance) {
+        if let Some(service) = instance.mesh_service() {
+            self.touched.add(Topic::Mesh(service.folded()));
+        }
     }
 }
 

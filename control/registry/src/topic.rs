@@ -19,6 +19,8 @@ pub enum Topic {
     Node(NodeName),
     /// The instances of one service, their checks and their nodes.
     Service(ServiceName),
+    /// The instances that accept mutual TLS for one service, their checks and their nodes.
+    Mesh(ServiceName),
     /// One key; a change also wakes readers of every [`Topic::KeyPrefix`] that contains it.
     Key(Text),
     /// The config entries of one kind.
@@ -29,6 +31,8 @@ pub enum Topic {
     CaSerial,
     /// Any session.
     Sessions,
+    /// One session, by its id.
+    Session(Text),
     /// Any lock delay.
     LockDelays,
     /// The edges and workers that a leader expects. No reader waits on them.

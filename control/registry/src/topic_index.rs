@@ -14,13 +14,14 @@ impl Registry {
             Topic::Services => self.services_index(),
             Topic::Checks => self.checks_index(),
             Topic::Service(name) => self.service_index(name),
+            Topic::Mesh(name) => self.mesh_index(name),
             Topic::Key(key) => self
                 .kv_get(key)
                 .map_or_else(|| self.kv_index(), |entry| entry.modified),
             Topic::KeyPrefix(prefix) => self.kv_index_under(prefix),
             Topic::Config(kind) => self.config_index(*kind),
             Topic::CaRoots => self.ca_index(),
-            Topic::Sessions => self.sessions_index(),
+            Topic::Sessions | Topic::Session(_) => self.sessions_index(),
             Topic::Acl(table) => self.acl_index(*table),
             Topic::Queries => self.queries_index(),
             Topic::Coordinates => self.coordinates_index(),

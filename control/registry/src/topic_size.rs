@@ -54,6 +54,10 @@ impl Registry {
         match topic {
             // Every change of a watched service asks this, so it must not look up the instances.
             Topic::Service(name) => self.service_row(name).map_or(0, |row| row.members.len()),
+            Topic::Mesh(name) => {
+                let row = self.mesh.services.get(&name.folded());
+                row.map_or(0, |row| row.members.len())
+            }
             Topic::Nodes => self.nodes.len(),
             Topic::Services => self.instances.len(),
             Topic::Checks => self.checks.len(),
@@ -66,6 +70,7 @@ impl Registry {
             Topic::Key(_)
             | Topic::KeyPrefix(_)
             | Topic::Node(_)
+            | Topic::Session(_)
             | Topic::CaRoots
             | Topic::CaSerial
             | Topic::Autopilot

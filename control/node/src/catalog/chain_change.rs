@@ -3,7 +3,7 @@
 //! The registry checks each reference alone, and its rules are fixed by the logs that it must
 //! replay. They miss cycles and absent subsets behind a datacenter or another spelling of a name.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use callboard_proto::api::discovery_chain::ChainRequest;
 use callboard_proto::config_entry::chain::{self, Entries};
@@ -84,29 +84,8 @@ impl ChainChange<'_> {
 
     /// The service of the entry, and those that send calls to it, directly or not.
     fn affected(&self) -> BTreeSet<&str> {
-        let mut senders: HashMap<String, Vec<&str>> = HashMap::new();
-        for row in KINDS
-            .into_iter()
-            .flat_map(|kind| self.registry.configs(kind))
-        {
-            for destination in row.entry.destinations() {
-                senders
-                    .entry(destination.to_ascii_lowercase())
-                    .or_default()
-                    .push(row.entry.name());
-            }
-        }
-
-        let mut found = BTreeSet::new();
-        let mut left = vec![self.name];
-        while let Some(service) = left.pop() {
-            found.insert(service);
-            left.extend(
-                senders
-                    .remove(&service.to_ascii_lowercase())
-                    .unwrap_or_default(),
-            );
-        }
-        found
+        let senders = self.registry.configs_leading_to(self.name);
+        let names = senders.map(|row| row.entry.name());
+        names.chain([self.name]).collect()
     }
 }

@@ -37,8 +37,8 @@ impl Registry {
     pub(crate) fn before_steering(&self) -> Option<SteeringInputs> {
         (!self.releases.in_effect.is_empty()).then(|| SteeringInputs {
             instances: self.instances.clone(),
-            checks: self.checks.clone(),
-            config: self.config.rows.clone(),
+            checks: OrdMap::clone(&self.checks),
+            config: OrdMap::clone(&self.config.rows),
         })
     }
 

@@ -31,12 +31,22 @@ impl Registry {
         self.config_with_releases().of(kind).cloned().collect()
     }
 
+    /// One of [`Self::configs_with_releases`].
+    #[must_use]
+    pub fn config_with_release(&self, kind: EntryKind, name: &str) -> Option<&ConfigRow> {
+        let derived = self.releases.rules.get(&(kind, folded(name)));
+        derived.or_else(|| self.config(kind, name))
+    }
+
     /// Checks that the stored entries let a release split the calls of its service.
     ///
     /// # Errors
     /// Names the entry or the rule that forbids it.
     pub fn check_split(&self, release: &Release) -> Result<(), InvalidEntry> {
-        with(&self.config, &entries(&self.config, release, 1)?).check()
+        // All derived entries are those of this service, and a resolver affects as much as any.
+        let service = folded(release.service.as_str());
+        let split = with(&self.config, &entries(&self.config, release, 1)?);
+        split.check_change(&self.config, EntryKind::ServiceResolver, &service)
     }
 
     pub(crate) fn config_with_releases(&self) -> ConfigTable {
@@ -87,7 +97,9 @@ impl Registry {
 /// The stored entries, with these in place of their namesakes.
 fn with(stored: &ConfigTable, rows: &Rows) -> ConfigTable {
     let mut table = stored.clone();
-    table.rows.extend(rows.clone());
+    for (place, row) in rows {
+        table.rows.insert(place.clone(), row.clone());
+    }
     table
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
+use imbl::OrdMap;
 
 use crate::command::{Outcome, RESTORE_MAX, Refusal, RestoreCommand, Restoring};
 use crate::state::{Change, Registry};
-use crate::table::{RecentKeys, Staged, TableIndexes};
+use crate::table::{ConfigRow, RecentKeys, Staged, TableIndexes};
 use crate::topic::ChangedTopics;
 
 /// Which of the commands that finish a restore is applied; see [`RestoreCommand`].
@@ -99,12 +100,18 @@ impl Registry {
         for key in reverted.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             Arc::make_mut(&mut self.kv[&key]).modified = at;
         }
-        for (key, row) in self.config.rows.clone() {
+        for (key, row) in OrdMap::clone(&self.config.rows) {
             let known = present.config.rows.get(&key);
             let is_same = known
                 .is_some_and(|known| (&known.body, known.modified) == (&row.body, row.modified));
             if row.modified <= present.config_index(key.0) && !is_same {
-                self.config.rows[&key].modified = at;
+                self.config.rows.insert(
+                    key,
+                    ConfigRow {
+                        modified: at,
+                        ..row
+                    },
+                );
             }
         }
 

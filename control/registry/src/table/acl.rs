@@ -10,7 +10,7 @@ use callboard_proto::text::Text;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::config_entry::folded;
+use super::config_rows::folded;
 use crate::command::Hidden;
 use crate::ensure::ensure;
 use crate::topic::AclTopic;

@@ -1,11 +1,13 @@
-//! The table of config entries.
+//! The table of config entries, and the rules between them.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use callboard_proto::Index;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, InvalidEntry, chain};
 use callboard_proto::text::Text;
 use imbl::OrdMap;
+
+use super::config_rows::{ConfigRow, ConfigRows, folded};
 
 /// The kinds of entries that depend on other entries.
 const CHECKED: [EntryKind; 4] = [
@@ -15,43 +17,12 @@ const CHECKED: [EntryKind; 4] = [
     EntryKind::ServiceIntentions,
 ];
 
-/// A stored entry.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ConfigRow {
-    /// The parsed entry.
-    pub entry: Arc<ConfigEntry>,
-    /// The entry as canonical JSON.
-    pub(crate) body: Text,
-    /// The index of its creation.
-    pub created: Index,
-    /// The index of its last change.
-    pub modified: Index,
-}
-
 /// All entries, by kind and folded name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConfigTable {
-    pub(crate) rows: OrdMap<(EntryKind, Text), ConfigRow>,
+    pub(crate) rows: ConfigRows,
     /// For each kind, the index of the last change or removal.
     pub(crate) changed: OrdMap<EntryKind, Index>,
-}
-
-impl ConfigRow {
-    /// Parses a stored row.
-    pub(crate) fn read(body: Text, created: Index, modified: Index) -> Result<ConfigRow, String> {
-        let entry: ConfigEntry =
-            serde_json::from_str(&body).map_err(|error| format!("a config entry: {error}"))?;
-        Ok(ConfigRow {
-            entry: Arc::new(entry),
-            body,
-            created,
-            modified,
-        })
-    }
-}
-
-pub(crate) fn folded(name: &str) -> Text {
-    name.to_ascii_lowercase().into()
 }
 
 impl chain::Entries for ConfigTable {
@@ -78,6 +49,13 @@ impl ConfigTable {
         name: &Text,
     ) -> Result<(), InvalidEntry> {
         let affects_chains = match kind {
+            // Only their protocol matters to other entries. No service has the empty name, so it
+            // has that protocol.
+            EntryKind::ProxyDefaults
+                if chain::protocol(self, "") == chain::protocol(before, "") =>
+            {
+                return Ok(());
+            }
             EntryKind::ProxyDefaults => return self.check(),
             EntryKind::ServiceDefaults => {
                 chain::protocol(self, name) != chain::protocol(before, name)
@@ -85,13 +63,22 @@ impl ConfigTable {
             EntryKind::ServiceSplitter | EntryKind::ServiceResolver => true,
             _ => false,
         };
+
+        let mut services = BTreeSet::from([name.clone()]);
+        if affects_chains {
+            let senders = self.rows.leading_to(name);
+            services.extend(senders.map(|row| folded(row.entry.name())));
+        }
+
+        // The order is that of `check`, so that every server refuses with the same first error.
         for kind in CHECKED {
             // Intentions depend on their own service only.
-            if affects_chains && kind != EntryKind::ServiceIntentions {
-                self.of(kind)
-                    .try_for_each(|row| chain::check(self, row.entry.name()))?;
-            } else if let Some(row) = self.rows.get(&(kind, name.clone())) {
-                chain::check(self, row.entry.name())?;
+            let is_affected =
+                |service: &&Text| kind != EntryKind::ServiceIntentions || *service == name;
+            for service in services.iter().filter(is_affected) {
+                if let Some(row) = self.rows.get(&(kind, service.clone())) {
+                    chain::check(self, row.entry.name())?;
+                }
             }
         }
         Ok(())

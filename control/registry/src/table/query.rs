@@ -7,7 +7,7 @@ use callboard_proto::prepared::{Pattern, QueryDefinition};
 use callboard_proto::text::Text;
 use imbl::OrdMap;
 
-use super::config_entry::folded;
+use super::config_rows::folded;
 use crate::command::QueryBody;
 
 /// A stored query.

@@ -7,7 +7,7 @@ use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use imbl::{OrdMap, OrdSet};
 
-use super::config_entry::ConfigRow;
+use super::config_rows::ConfigRow;
 use crate::command::Release;
 
 /// The releases, by the folded name of their service.

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::table::{ConfigRow, folded};
 
 fn put(registry: &mut Registry, body: serde_json::Value, cas: Option<u64>) -> Outcome {
     let entry = ConfigEntry::parse(body.to_string().as_bytes()).unwrap();
@@ -127,4 +128,65 @@ fn an_entry_that_others_depend_on_cannot_change_or_go() {
         delete(&mut registry, EntryKind::ServiceDefaults, "canary", None),
         Outcome::ConditionMet(true)
     );
+}
+
+/// An entry for one of five services that may refer to any other, in either case.
+fn referring_entry() -> impl Strategy<Value = ConfigRow> {
+    let name = || prop_oneof![4 => "s[0-4]", 1 => "S[0-4]"];
+    let subset = prop_oneof![3 => Just(""), 1 => Just("v1")];
+    (0..8, name(), name(), subset).prop_filter_map(
+        "valid by itself",
+        |(kind, name, other, subset)| {
+            let to = json!({"Service": other, "ServiceSubset": subset});
+            let resolver = "service-resolver";
+            let mut entry = match kind {
+                0 => json!({"Kind": "service-defaults", "Protocol": "grpc"}),
+                1 => json!({"Kind": resolver, "Subsets": {"v1": {}}}),
+                2 => json!({"Kind": resolver, "Redirect": to}),
+                3 => json!({"Kind": resolver, "Failover": {"*": {"Targets": [to]}}}),
+                4 => json!({"Kind": "service-router", "Routes": [{"Destination": to}]}),
+                5 => json!({"Kind": "proxy-defaults", "Meta": {"by": other}, "Config": {
+                    "protocol": if subset.is_empty() { "http" } else { "grpc" },
+                }}),
+                _ => json!({"Kind": "service-splitter", "Splits": [
+                    {"Weight": 100, "Service": other, "ServiceSubset": subset},
+                ]}),
+            };
+            entry["Name"] = if kind == 5 { "global" } else { &name }.into();
+            let entry = ConfigEntry::parse(entry.to_string().as_bytes()).ok()?;
+            let body = serde_json::to_string(&entry).unwrap().into();
+            ConfigRow::read(body, Index::ZERO, Index::ZERO).ok()
+        },
+    )
+}
+
+proptest! {
+    /// Servers of all releases must refuse the same entries of a log, for the same reason.
+    #[test]
+    fn checking_what_a_change_affects_finds_the_first_error_of_all_entries(
+        changes in proptest::collection::vec((referring_entry(), proptest::bool::weighted(0.2)), 0..60),
+    ) {
+        let mut registry = Registry::default();
+        let http = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+        put(&mut registry, http, None);
+
+        let mut table = registry.config;
+        for (row, is_removal) in changes {
+            let kind = row.entry.kind();
+            let name = folded(row.entry.name());
+            let mut next = table.clone();
+            if is_removal {
+                next.rows.remove(&(kind, name.clone()));
+            } else {
+                next.rows.insert((kind, name.clone()), row);
+            }
+
+            let of_all = next.check().map_err(|error| error.0);
+            let of_affected = next.check_change(&table, kind, &name).map_err(|error| error.0);
+            prop_assert_eq!(&of_affected, &of_all);
+            if of_all.is_ok() {
+                table = next;
+            }
+        }
+    }
 }

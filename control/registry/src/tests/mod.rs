@@ -430,23 +430,23 @@ fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
     }
     for service in 0..3 {
         let name = ServiceName::parse(&format!("svc{service}")).unwrap();
-        let health: Vec<_> = registry
-            .service(&name)
-            .map(|(node, instance)| {
-                let checks = registry
-                    .checks_of(&node.name, &instance.id)
-                    .chain(registry.checks_of(&node.name, &InstanceId::none()));
-                let slot = registry.slot(&node.name, instance);
-                (
-                    node.clone(),
-                    instance.clone(),
-                    slot,
-                    checks.cloned().collect::<Vec<_>>(),
-                )
-            })
-            .collect();
+        let health = health_of(registry, registry.service(&name), true);
         let index = registry.service_index(&name);
-        views.insert(Topic::Service(name), (index, format!("{health:?}")));
+        views.insert(Topic::Service(name.clone()), (index, health));
+
+        let health = health_of(registry, registry.mesh_service(&name), false);
+        let index = registry.mesh_index(&name);
+        views.insert(Topic::Mesh(name), (index, health));
+    }
+    for name in (0..6).map(node_name) {
+        let instances: Vec<_> = registry.instances_on(&name).collect();
+        let checks: Vec<_> = registry.checks_on(&name).collect();
+        let rows = format!("{:?}{instances:?}{checks:?}", registry.node(&name));
+        views.insert(Topic::Node(name.folded()), (registry.index(), rows));
+    }
+    for id in (0..4).map(|id| Text::from(format!("s{id}"))) {
+        let session = format!("{:?}", registry.session(&id));
+        views.insert(Topic::Session(id), (registry.sessions_index(), session));
     }
     for prefix in ["", "a", "a/", "b", "x"] {
         let entries: Vec<_> = registry.kv_under(prefix).collect();
@@ -456,6 +456,23 @@ fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
         );
     }
     views
+}
+
+/// Instances with their nodes and checks, as text.
+fn health_of<'a>(
+    registry: &Registry,
+    instances: impl Iterator<Item = (&'a Arc<Node>, &'a Arc<InstanceRow>)>,
+    has_slots: bool,
+) -> String {
+    let rows = instances.map(|(node, instance)| {
+        let checks: Vec<_> = registry
+            .checks_of(&node.name, &instance.id)
+            .chain(registry.checks_of(&node.name, &InstanceId::none()))
+            .collect();
+        let slot = has_slots.then(|| registry.slot(&node.name, instance));
+        format!("{node:?}{instance:?}{slot:?}{checks:?}")
+    });
+    rows.collect()
 }
 
 fn is_changed(changed: &ChangedTopics, topic: &Topic) -> bool {
