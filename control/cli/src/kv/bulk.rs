@@ -5,14 +5,21 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::keys::{fits_path, tree, value, without_leading_slash};
-use super::writable::check_writable;
+use super::writable::{OPERATIONS_MAX, check_writable};
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::input::document_text;
 use crate::output::{pretty, print_line};
+
+/// The maximum size of the keys and values in one transaction. In base64, they stay below the
+/// default limit of 512 KiB.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
+/// A key with its decoded value.
+type Row = (Exported, Vec<u8>);
 
 /// Print keys as JSON
 #[derive(Debug, Args)]
@@ -98,43 +105,65 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     check_writable(&api, sizes.collect()).await?;
 
     let count = rows.len();
-    for (done, (Exported { key, flags, .. }, value)) in rows.into_iter().enumerate() {
-        let doing = format!("Error! Failed writing data for key {key}");
-        if let Err(mut failure) = write(&api, &doing, &key, flags, value).await {
-            if done > 0 {
-                failure.kind = Kind::Partial;
-                failure.hint = Some(format!(
-                    "{done} of {count} keys were written; run the import again to write all"
-                ));
+    let mut done = 0;
+    for batch in batches(&rows) {
+        // A transaction does not tell every reason by key, and its size may be limited. So after a
+        // failure, its keys are written singly.
+        let is_written = batch.len() > 1 && write_together(&api, "importing", batch).await.is_ok();
+        for row @ (Exported { key, .. }, _) in batch {
+            if !is_written && let Err(mut failure) = write_one(&api, row).await {
+                if done > 0 {
+                    failure.kind = Kind::Partial;
+                    failure.hint = Some(format!(
+                        "{done} of {count} keys were written; run the import again to write all"
+                    ));
+                }
+                return Err(failure);
             }
-            return Err(failure);
+            print_line(format!("Imported: {key}"))?;
+            done += 1;
         }
-        print_line(format!("Imported: {key}"))?;
     }
     Ok(0)
 }
 
-async fn write(
-    api: &Api,
-    doing: &str,
-    key: &str,
-    flags: u64,
-    value: Vec<u8>,
-) -> Result<(), Failure> {
-    if fits_path(key) {
-        let target =
-            Target::of("/v1/kv/", key).parameter_if("flags", &flags.to_string(), flags > 0);
-        return api.put(doing, target, value).await.map(drop);
+/// Splits rows into transactions. A row that is too large for one stands alone.
+fn batches(mut rows: &[Row]) -> impl Iterator<Item = &[Row]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = rows.iter().take(OPERATIONS_MAX).take_while(|(row, value)| {
+            bytes += row.key.len() + value.len();
+            bytes <= BATCH_BYTES_MAX
+        });
+        let length = fitting.count().max(1);
+        rows.split_off(..length)
+    })
+}
+
+async fn write_one(api: &Api, row: &Row) -> Result<(), Failure> {
+    let (Exported { key, flags, .. }, value) = row;
+    let doing = format!("Error! Failed writing data for key {key}");
+    if !fits_path(key) {
+        return write_together(api, &doing, std::slice::from_ref(row)).await;
     }
-    let value = STANDARD.encode(value);
-    let set = json!([{"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}}]);
-    api.put_json(doing, Target::new("/v1/txn"), &set)
+
+    let target = Target::of("/v1/kv/", key).parameter_if("flags", &flags.to_string(), *flags > 0);
+    api.put(&doing, target, value.clone()).await.map(drop)
+}
+
+async fn write_together(api: &Api, doing: &str, rows: &[Row]) -> Result<(), Failure> {
+    let operations = rows.iter().map(|(Exported { key, flags, .. }, value)| {
+        let value = STANDARD.encode(value);
+        json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}})
+    });
+    let operations: Value = operations.collect();
+    api.put_json(doing, Target::new("/v1/txn"), &operations)
         .await
         .map(drop)
 }
 
 /// The keys of a document, each with its decoded value.
-pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Failure> {
+pub(super) fn read_document(word: &str) -> Result<Vec<Row>, Failure> {
     let text = document(word)?;
     let mut rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
         let wanted =
@@ -170,6 +199,28 @@ fn document(word: &str) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_batch_is_bounded_by_keys_and_by_bytes() {
+        let row = |size: usize| {
+            let key = Exported {
+                key: String::new(),
+                flags: 0,
+                value: None,
+            };
+            (key, vec![0; size])
+        };
+        let half = BATCH_BYTES_MAX / 2;
+        for (sizes, lengths) in [
+            (vec![], vec![]),
+            (vec![1; 130], vec![64, 64, 2]),
+            (vec![half, half, 1, 4 * half, 1], vec![2, 1, 1, 1]),
+        ] {
+            let rows: Vec<Row> = sizes.into_iter().map(row).collect();
+            let found: Vec<usize> = batches(&rows).map(<[Row]>::len).collect();
+            assert_eq!(found, lengths);
+        }
+    }
 
     #[test]
     fn an_export_has_consuls_format() {

@@ -17,7 +17,7 @@ use crate::error::{Failure, Kind};
 /// An index that no key has.
 const NEVER: u64 = u64::MAX;
 /// The number of operations in a transaction that every version of Consul accepts.
-const OPERATIONS_MAX: usize = 64;
+pub(super) const OPERATIONS_MAX: usize = 64;
 /// How the error of an operation ends that was refused only for its condition.
 const STALE: &str = "index is stale";
 /// The number of refused keys after which no more are looked for.
