@@ -16,7 +16,7 @@ use callboard_proto::config_entry::{Action, ConfigEntry, EntryKind};
 use callboard_proto::instance::LIMITS_META;
 use callboard_proto::intention::{ANY, sorted};
 use callboard_proto::{Instance, ServiceName, bridge};
-use callboard_registry::{Registry, Topic};
+use callboard_registry::{Registry, ServiceRow, Topic};
 
 use crate::query::Query;
 use crate::request::call::Call;
@@ -48,12 +48,19 @@ fn list(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     ];
 
     Ok(Query::json(topics, move |registry, access| {
-        let names = registry.services().map(|row| &row.name);
-        let selected = names.filter(|name| match &wanted {
-            Some(wanted) => wanted.eq_ignore_ascii_case(name.as_str()),
-            None => has_rules(registry, name.as_str()),
-        });
+        let selected: Vec<&ServiceRow> = match &wanted {
+            Some(wanted) => {
+                let name = ServiceName::parse(wanted).ok();
+                Vec::from_iter(name.and_then(|name| registry.service_row(&name)))
+            }
+            None => registry
+                .services()
+                .filter(|row| has_rules(registry, row.name.as_str()))
+                .collect(),
+        };
         selected
+            .into_iter()
+            .map(|row| &row.name)
             .filter(|name| ![CONSUL_SERVICE, bridge::BRIDGE].contains(&name.as_str()))
             .filter(|name| access.allows(Resource::Service, name.as_str(), Level::Read))
             .map(|name| examine(registry, access, name))

@@ -143,7 +143,7 @@ async fn gather(
     access: &Access,
     service: &ServiceName,
 ) -> Result<Facts, Failure> {
-    let entries = readable_rules(registry, access);
+    let entries = readable_rules(registry, access, service.as_str());
     let routes = entries
         .iter()
         .flat_map(|entry| routes(entry, service.as_str()))
@@ -197,14 +197,29 @@ async fn gather(
     })
 }
 
-/// The config entries that route calls, with the subsets and splits of releases.
-fn readable_rules(registry: &Registry, access: &Access) -> Vec<ConfigEntry> {
-    RULE_KINDS
-        .into_iter()
-        .flat_map(|kind| registry.configs_with_releases(kind))
-        .filter(|row| access.allows(Resource::Service, row.entry.name(), Level::Read))
-        .map(|row| (*row.entry).clone())
-        .collect()
+/// The config entries that route the calls to a service and to those that they lead to, with the
+/// subsets and splits of releases.
+fn readable_rules(registry: &Registry, access: &Access, service: &str) -> Vec<ConfigEntry> {
+    let mut entries = Vec::new();
+    let mut reached = BTreeSet::new();
+    let mut pending = vec![service];
+    while let Some(service) = pending.pop() {
+        if !reached.insert(service.to_ascii_lowercase()) {
+            continue;
+        }
+        // A name with this datacenter in it stands for the service here.
+        pending.push(spill::split(service).0);
+
+        let rows = RULE_KINDS
+            .into_iter()
+            .filter_map(|kind| registry.config_with_release(kind, service))
+            .filter(|row| access.allows(Resource::Service, row.entry.name(), Level::Read));
+        for row in rows {
+            pending.extend(row.entry.destinations());
+            entries.push((*row.entry).clone());
+        }
+    }
+    entries
 }
 
 /// The instances of a service with their ordinals, except those that `?without=` names.

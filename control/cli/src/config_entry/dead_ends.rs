@@ -77,7 +77,7 @@ impl Routing {
         let is_registered = |service: &str| instances.get(service).is_some_and(|it| !it.is_empty());
 
         let mut warnings = Vec::new();
-        let mut named = Vec::new();
+        let mut named = BTreeSet::new();
         for Way {
             service,
             part,
@@ -91,12 +91,13 @@ impl Routing {
                     "this sends {part} for {service} to {}, which has no usable instance",
                     target.label()
                 ));
-                named.push(target);
+                named.insert(target.label());
             }
         }
 
-        for subset in self.subsets.iter().filter(|it| !named.contains(it)) {
-            if is_registered(&subset.service) && !subset.serves(instances) {
+        for subset in &self.subsets {
+            let is_named = named.contains(&subset.label());
+            if !is_named && is_registered(&subset.service) && !subset.serves(instances) {
                 warnings.push(format!("{} has no usable instance", subset.label()));
             }
         }

@@ -15,7 +15,6 @@ pub(super) fn warnings<'a>(
     calling: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> Vec<String> {
     let [before, after] = [before, after].map(intentions);
-    let key = |caller: &str, service: &str| [caller, service].map(str::to_ascii_lowercase);
 
     // By pair, whether it has calls.
     let mut pairs = BTreeMap::new();
@@ -30,10 +29,10 @@ pub(super) fn warnings<'a>(
         pairs.insert(key(caller, service), true);
     }
 
+    let [before, after] = [before, after].map(ByEnds::new);
     let mut warnings = Vec::new();
     for ([caller, service], has_calls) in pairs {
-        let [old, new] =
-            [&before, &after].map(|all| decide(all.iter().copied(), &caller, &service, default));
+        let [old, new] = [&before, &after].map(|all| all.decide(&caller, &service, default));
         let Some(effect) = effect(&old, &new) else {
             continue;
         };
@@ -44,6 +43,31 @@ pub(super) fn warnings<'a>(
         });
     }
     warnings
+}
+
+/// Intentions by their source and their destination, so that a decision looks at only a few.
+struct ByEnds<'a>(BTreeMap<[String; 2], Vec<Intention<'a>>>);
+
+impl<'a> ByEnds<'a> {
+    fn new(intentions: Vec<Intention<'a>>) -> Self {
+        let mut by_ends = BTreeMap::<_, Vec<_>>::new();
+        for intention in intentions {
+            let ends = key(&intention.source.name, intention.destination);
+            by_ends.entry(ends).or_default().push(intention);
+        }
+        ByEnds(by_ends)
+    }
+
+    fn decide(&self, caller: &str, service: &str, default: Action) -> IntentionDecision<'a> {
+        let fitting = [(caller, service), (ANY, service), (caller, ANY), (ANY, ANY)]
+            .into_iter()
+            .filter_map(|(source, destination)| self.0.get(&key(source, destination)));
+        decide(fitting.flatten().copied(), caller, service, default)
+    }
+}
+
+fn key(caller: &str, service: &str) -> [String; 2] {
+    [caller, service].map(str::to_ascii_lowercase)
 }
 
 fn is_name(caller: &str) -> bool {

@@ -3,6 +3,8 @@
 //! A write changes one source in a `service-intentions` entry. It is retried if the entry was
 //! changed in the meantime. An entry without sources is deleted.
 
+use std::collections::HashMap;
+
 use callboard_node::catalog::client_rules::check_source;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
@@ -42,25 +44,22 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
             return Err(premise::changed());
         }
 
-        let mut entry = match row.map(|row| &*row.entry) {
-            Some(ConfigEntry::Intentions(entry)) => (**entry).clone(),
-            _ => ServiceIntentions {
+        let stored = match row.map(|row| &*row.entry) {
+            Some(ConfigEntry::Intentions(entry)) => &**entry,
+            _ => &ServiceIntentions {
                 name: destination.to_owned(),
                 ..ServiceIntentions::default()
             },
         };
-        let before = entry.sources.clone();
+        let mut entry = stored.clone();
         change(&mut entry.sources)?;
 
         // Only new and changed sources are validated. An invalid one that an earlier version of
         // Callboard has stored must not prevent an edit, such as the denial of another source.
-        let changed = entry
-            .sources
-            .iter()
-            .filter(|source| !before.contains(source));
+        let changed = changed_sources(&stored.sources, &entry.sources);
         let check = || {
-            pattern_budget::check_sources(changed.clone())
-                .and_then(|()| changed.clone().try_for_each(check_source))
+            pattern_budget::check_sources(changed.iter().copied())
+                .and_then(|()| changed.iter().copied().try_for_each(check_source))
         };
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
 
@@ -87,6 +86,16 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
     Err(Failure::Refused(
         "the intentions of this service are being changed by other requests; try again".to_owned(),
     ))
+}
+
+/// The sources that are new or differ.
+fn changed_sources<'a>(
+    before: &[SourceIntention],
+    after: &'a [SourceIntention],
+) -> Vec<&'a SourceIntention> {
+    let by_name: HashMap<&str, _> = before.iter().map(|it| (&*it.name, it)).collect();
+    let is_changed = |source: &&SourceIntention| by_name.get(&*source.name) != Some(source);
+    after.iter().filter(is_changed).collect()
 }
 
 /// Normalizes and validates an entry, and encodes it for the log.
