@@ -146,17 +146,13 @@ fn permissions_are_checked_again_when_a_blocking_query_wakes() {
         (second.index(), second.text().as_str()),
         (first.index(), "[]")
     );
-    let read = blocking_query(
-        &world,
-        Some(&secret),
-        format!("{path}?index={}&{WAIT}", first.index()),
-    );
     world.root(
         "PUT",
         "/v1/agent/service/register",
         r#"{"ID": "web-9", "Name": "web", "Port": 99}"#,
     );
-    let woken = read.join().expect("the thread does not panic");
+    let after_first = format!("{path}?index={}&{WAIT}", first.index());
+    let woken = world.ask(Some(&secret), "GET", &after_first, "");
     assert_eq!(woken.text(), "[]");
 
     // No row changes from here on, so only the policy can end the waits.
@@ -179,7 +175,7 @@ fn permissions_are_checked_again_when_a_blocking_query_wakes() {
 }
 
 #[test]
-fn a_cached_response_is_shared_only_between_tokens_with_equal_permissions() {
+fn a_cached_response_is_shared_only_between_tokens_that_may_see_the_same() {
     let world = World::with_rows();
     let path = "/v1/health/service/web";
     // The second round is served from the cache.
@@ -194,6 +190,49 @@ fn a_cached_response_is_shared_only_between_tokens_with_equal_permissions() {
         let shown = world.ask(world.secret(Caller::Reader), "GET", path, "");
         assert!(shown.text().contains("web-2"));
         assert_eq!(shown.header("X-Consul-Results-Filtered-By-ACLs"), None);
+    }
+}
+
+/// There are more kinds of tokens than the cache has common places, and each kind comes first once.
+#[test]
+fn each_token_gets_from_the_cache_what_would_be_encoded_for_it_alone() {
+    let world = World::with_rows();
+    let web = |policy: &str| format!(r#"service "web" {{ policy = "{policy}" }}"#);
+    let nodes = |prefix: &str| format!(r#"node_prefix "{prefix}" {{ policy = "read" }}"#);
+    let mut tokens = [
+        web("read") + &nodes(""),
+        web("read") + &nodes("n"),
+        web("write") + &nodes(""),
+        web("read") + &nodes("n1"),
+        web("read") + &nodes("n2"),
+        web("read"),
+        nodes(""),
+    ]
+    .map(|rules| world.token(&rules));
+
+    for port in 1..=tokens.len() {
+        // Only a token that may write the service sees the password of its check.
+        let definition = json!({"HTTP": "http://user:password@127.0.0.1:1/"});
+        let instance = json!({
+            "Node": "n2", "SkipNodeUpdate": true, "Service": {"Service": "web", "Port": port},
+            "Check": {"CheckID": "c", "Name": "c", "ServiceID": "web", "Notes": port.to_string(),
+                "Definition": definition},
+        });
+        world.root("PUT", "/v1/catalog/register", &instance.to_string());
+        tokens.rotate_left(1);
+
+        for route in ["health/service", "health/checks", "catalog/service"] {
+            for token in &tokens {
+                // A read with `near` is not cached, and an unknown node leaves its order alone.
+                let [shared, alone] = ["", "?near=none"].map(|query| {
+                    let reply =
+                        world.ask(Some(token), "GET", &format!("/v1/{route}/web{query}"), "");
+                    let missing = reply.header("x-callboard-missing-permission");
+                    (reply.text(), missing.map(str::to_owned))
+                });
+                assert_eq!(shared, alone, "{route}");
+            }
+        }
     }
 }
 

@@ -62,6 +62,22 @@ pub(crate) struct World {
     folder: TempDir,
 }
 
+/// The ids that the requests of the table name as `{session}`, `{intention}` and `{query}`.
+pub(crate) struct Ids([(&'static str, String); 3]);
+
+impl Ids {
+    pub(crate) fn insert_into(&self, path: &str) -> String {
+        let ids = self.0.iter();
+        ids.fold(path.to_owned(), |path, (name, id)| path.replace(name, id))
+    }
+}
+
+fn first_id(rows: &Value) -> String {
+    let mut rows = rows.as_array().into_iter().flatten();
+    let id = rows.find_map(|row| row["ID"].as_str());
+    id.expect("a row has an id").to_owned()
+}
+
 /// Rules for the service `web`, the node `n1`, and every resource without a name.
 fn web_rules(policy: &str) -> String {
     let named = ["service", "node", "session", "agent", "event", "query"].map(|kind| {
@@ -309,6 +325,25 @@ impl World {
         world.root("PUT", "/v1/event/fire/web", "");
         world.root("PUT", "/v1/event/fire/other", "");
         world
+    }
+
+    /// The ids of rows of [`Self::with_rows`], and of a new prepared query.
+    pub(crate) fn ids(&self) -> Ids {
+        let query = r#"{"Service": {"Service": "web"}}"#;
+        Ids([
+            (
+                "{session}",
+                first_id(&self.root("GET", "/v1/session/node/n1", "").json()),
+            ),
+            (
+                "{intention}",
+                first_id(&self.root("GET", "/v1/connect/intentions", "").json()),
+            ),
+            (
+                "{query}",
+                first_id(&json!([self.root("POST", "/v1/query", query).json()])),
+            ),
+        ])
     }
 
     /// Creates a policy with these rules and a token with this policy; returns its secret.

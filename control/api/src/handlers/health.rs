@@ -12,7 +12,7 @@ use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, passing};
 use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::filter::Filter;
 use callboard_proto::{Check, CheckStatus, Index, Instance, Node, NodeName, ServiceName};
-use callboard_registry::{CheckRow, InstanceRow, Registry, Topic};
+use callboard_registry::{CheckRow, InstanceRow, Registry, Topic, is_many};
 
 use crate::query::{Query, SeeRow};
 use crate::read::central_config::CentralConfig;
@@ -257,6 +257,18 @@ enum Which {
     Nothing,
 }
 
+impl Which {
+    fn is_large(&self, registry: &Registry) -> bool {
+        match self {
+            Which::Node(name) => registry.is_large(&Topic::Node(name.folded())),
+            Which::Service(name) => registry.is_large(&Topic::Service(name.folded())),
+            Which::State(None | Some(CheckStatus::Passing)) => registry.is_large(&Topic::Checks),
+            Which::State(Some(status)) => is_many(registry.checks_with(*status)),
+            Which::Nothing => false,
+        }
+    }
+}
+
 impl CheckList {
     fn show(&self, check: &Check, access: &Access) -> Option<HealthCheck> {
         Some(shown_check(check, access)).filter(|check| self.filter.matches(check))
@@ -283,14 +295,8 @@ impl CheckList {
                     .service(name)
                     .flat_map(|(node, instance)| registry.checks_of(&node.name, &instance.id)),
             ),
-            Which::State(status) => {
-                let status = *status;
-                Box::new(
-                    registry
-                        .checks()
-                        .filter(move |check| status.is_none_or(|status| check.status == status)),
-                )
-            }
+            Which::State(None) => Box::new(registry.checks()),
+            Which::State(Some(status)) => registry.checks_with(*status),
             Which::Nothing => Box::new(std::iter::empty()),
         };
         rows.filter(move |check| on_wanted_node(check) && can_read_check(access, check))
@@ -306,10 +312,10 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
     } else {
         vec![Topic::Checks, Topic::Nodes]
     };
-    let read_topic = match &which {
-        Which::Node(name) => Topic::Node(name.folded()),
-        Which::Service(name) => Topic::Service(name.folded()),
-        Which::State(_) | Which::Nothing => Topic::Checks,
+    let read_topics = match &which {
+        Which::Node(name) => vec![Topic::Node(name.folded())],
+        Which::Service(name) => vec![Topic::Service(name.folded())],
+        Which::State(_) | Which::Nothing => topics.clone(),
     };
 
     let list = Arc::new(CheckList {
@@ -327,9 +333,12 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         checks
     });
 
-    // The query waits on all checks, but may read only those of one node or service. Only those
-    // decide whether its response takes long to make.
-    let query = query.large_if(move |registry| registry.is_large(&read_topic));
+    // The query has the index of all checks, but may read only those of one node or service.
+    let sized_list = stream_list.clone();
+    let query = query
+        .shared()
+        .woken_by(move |_| read_topics.clone())
+        .large_if(move |registry| sized_list.which.is_large(registry));
     Ok(query.with_rows(move |registry, access, since, see| {
         // A change stream can compare the checks one by one, except with `?near`, whose order can
         // change although no check does. Which checks changed `since` an index is not tracked.

@@ -85,7 +85,6 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 fn one_key(call: &Call<'_>) -> Result<Query, Failure> {
     let key = call.argument("Missing key name").map(Text::from)?;
     let is_raw = call.params.has("raw");
-    let probed = key.clone();
     let needed = key.clone();
     let query = Query::new(
         vec![Topic::Key(key.clone())],
@@ -96,15 +95,14 @@ fn one_key(call: &Call<'_>) -> Result<Query, Failure> {
         },
     );
 
-    // Change streams and the shared cache carry only JSON.
+    // Change streams and the shared cache carry only JSON. A raw value does not show that the flags
+    // or the lock of its key have changed.
     let query = if is_raw {
-        query.without_stream()
+        query.without_stream().signal()
     } else {
         query.shared()
     };
-    Ok(query
-        .needs(Resource::Key, needed, Level::Read)
-        .absent_if(move |registry| registry.kv_get(&probed).is_none()))
+    Ok(query.needs(Resource::Key, needed, Level::Read))
 }
 
 /// The keys below a prefix that were written or deleted after an index.
@@ -123,7 +121,9 @@ fn changed_keys(prefix: &str, since: Index) -> Query {
             Answer::Json(encode(&keys, pretty))
         },
     );
+    // A key that changes again is listed already.
     query
+        .signal()
         .without_stream()
         .needs(Resource::Key, prefix, Level::List)
 }
@@ -173,6 +173,8 @@ impl Tree {
         // As in Consul, a wait for a prefix without keys ends with a change below the part of it
         // that other keys share. Applications rely on it: they wait for a prefix that does
         // not exist, beside one that does.
+        // They also wait on a list of keys for a change of the values.
+        .signal()
         .woken_by(move |registry| vec![Topic::KeyPrefix(registry.kv_shared_prefix(&prefix).into())])
         .with_rows(move |registry, access, since, see| match since {
             None => self.rows(registry, access, see),

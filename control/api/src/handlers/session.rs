@@ -210,10 +210,13 @@ enum Which {
 fn sessions(call: &Call<'_>, which: Which) -> Query {
     let locks = call.params.has("locks");
     // With `?locks`, a change of any key can change the response.
-    let topics = [Topic::Sessions]
-        .into_iter()
-        .chain(locks.then(|| Topic::KeyPrefix(Text::default())))
-        .collect();
+    let keys = locks.then(|| Topic::KeyPrefix(Text::default()));
+    let topics = [Topic::Sessions].into_iter().chain(keys.clone()).collect();
+    let awaited = match &which {
+        Which::One(id) => Topic::Session(id.clone()),
+        Which::All | Which::On(_) => Topic::Sessions,
+    };
+    let wait_topics: Vec<Topic> = [awaited].into_iter().chain(keys).collect();
 
     Query::json(topics, move |registry, access| -> Vec<SessionShown> {
         let locked = |session: &SessionRow| {
@@ -236,6 +239,7 @@ fn sessions(call: &Call<'_>, which: Which) -> Query {
             Which::One(id) => registry.session(id).and_then(show).into_iter().collect(),
         }
     })
+    .woken_by(move |_| wait_topics.clone())
 }
 
 fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
@@ -246,7 +250,5 @@ fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 }
 
 fn info(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
-    let id = session_id(call)?;
-    Ok(sessions(call, Which::One(id.clone()))
-        .absent_if(move |registry| registry.session(&id).is_none()))
+    Ok(sessions(call, Which::One(session_id(call)?)).large_if(|_| false))
 }

@@ -131,7 +131,10 @@ fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
             .map(|node| show_node(registry, access, node))
     };
     let query = Query::one(catalog(), find, || Answer::Absent);
-    Ok(query.large_if(move |registry| registry.is_large(&rows)))
+    let awaited = rows.clone();
+    Ok(query
+        .woken_by(move |_| vec![awaited.clone()])
+        .large_if(move |registry| registry.is_large(&rows)))
 }
 
 fn all_services(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {

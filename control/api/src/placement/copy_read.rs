@@ -23,7 +23,8 @@ use crate::placement::forward::to_datacenter;
 use crate::placement::server_read::age_max;
 use crate::query::Answer;
 use crate::query::Query;
-use crate::read::blocking::{encode, prepare};
+use crate::read::blocking::prepare;
+use crate::read::encoded::encode;
 use crate::read::headers::{stamp, stamp_cache};
 use crate::read::row_filter::service_name;
 use crate::read::wait::Wait;
@@ -375,7 +376,7 @@ async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedResponse
         restore_generation: view.version,
         index: query.index(&view.registry),
     };
-    let (answer, left_out) = encode(
+    let encoded = encode(
         call,
         query,
         &view.datacenter,
@@ -385,11 +386,12 @@ async fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedResponse
     )
     .await;
     SharedResponse {
-        body: if let Answer::Json(body) = answer {
+        body: if let Answer::Json(body) = encoded.answer {
             body
         } else {
             Bytes::from_static(b"[]")
         },
-        left_out,
+        left_out: encoded.left_out,
+        ..SharedResponse::default()
     }
 }

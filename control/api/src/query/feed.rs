@@ -119,7 +119,7 @@ impl Feed {
     ) -> Option<(Vec<Bytes>, Position)> {
         let changes = self.shared.read().await;
         let registry = registry();
-        if changes.age != Some(age_of(query, &registry)) {
+        if changes.age != Some(query.age(&registry)) {
             return None;
         }
 
@@ -145,7 +145,7 @@ impl Feed {
         let mut changes = self.shared.write().await;
         // Read within the lock, so that the states follow one another.
         let registry = registry();
-        let age = age_of(query, &registry);
+        let age = query.age(&registry);
         let encoded = if changes.age == Some(age) {
             None
         } else {
@@ -176,6 +176,7 @@ impl Feed {
             SharedResponse {
                 body: whole_line(age, &body, changes.left_out),
                 left_out: changes.left_out,
+                ..SharedResponse::default()
             }
         };
         let whole = async {
@@ -194,13 +195,6 @@ impl Feed {
             answers.get(&self.name, age, whole).await
         };
         (vec![whole.body], changes.end())
-    }
-}
-
-fn age_of(query: &Query, registry: &Registry) -> StateVersion {
-    StateVersion {
-        restore_generation: registry.restore_generation(),
-        index: query.index(registry),
     }
 }
 

@@ -2,8 +2,6 @@
 
 pub(crate) mod feed;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use callboard_cluster::acl::{Access, Denial};
 use callboard_proto::Index;
@@ -13,6 +11,7 @@ use callboard_registry::{Registry, Topic};
 use http::StatusCode;
 use serde::Serialize;
 
+use crate::response::cache::StateVersion;
 use crate::response::reply::{self, Response, encode};
 
 /// Receives the rows of a response, in its order: the identity, a version that changes with the
@@ -53,9 +52,10 @@ pub(crate) struct Query {
     pub(crate) is_shared: bool,
     pub(crate) is_cacheable: bool,
     pub(crate) has_stream: bool,
+    /// Whether a higher index ends a wait even if the response is the same.
+    pub(crate) is_signal: bool,
     needs: Vec<(Resource, Text, Level)>,
     index: OfState<Option<Index>>,
-    is_absent: OfState<bool>,
     is_large: OfState<bool>,
     wait_topics: OfState<Vec<Topic>>,
     rows: Option<Rows>,
@@ -72,9 +72,9 @@ impl Query {
             is_shared: false,
             is_cacheable: false,
             has_stream: true,
+            is_signal: false,
             needs: Vec::new(),
             index: None,
-            is_absent: None,
             is_large: None,
             wait_topics: None,
             rows: None,
@@ -97,15 +97,11 @@ impl Query {
         find: impl Fn(&Registry, &Access) -> Option<T> + Storable,
         missing: impl Fn() -> Answer + Storable,
     ) -> Query {
-        let find = Arc::new(find);
-        let probe = find.clone();
         let query = Query::new(topics, move |registry, access, pretty| {
             find(registry, access)
                 .map_or_else(&missing, |found| Answer::Json(encode(&found, pretty)))
         });
-        query
-            .absent_if(move |registry| probe(registry, &Access::unrestricted()).is_none())
-            .large_if(|_| false)
+        query.large_if(|_| false)
     }
 
     /// Adds a permission that every response needs.
@@ -127,10 +123,11 @@ impl Query {
         }
     }
 
-    /// Tells when the requested single object does not exist.
-    pub(crate) fn absent_if(self, is_absent: impl Fn(&Registry) -> bool + Storable) -> Query {
+    /// Ends a wait whenever the index rises, for clients that take this as a signal of changes
+    /// which the response does not show.
+    pub(crate) fn signal(self) -> Query {
         Query {
-            is_absent: Some(Box::new(is_absent)),
+            is_signal: true,
             ..self
         }
     }
@@ -143,7 +140,8 @@ impl Query {
         }
     }
 
-    /// Replaces the topics that end a wait.
+    /// Replaces the topics that wake a blocked read, but not those of its index. They must cover
+    /// every change of the response.
     pub(crate) fn woken_by(self, topics: impl Fn(&Registry) -> Vec<Topic> + Storable) -> Query {
         Query {
             wait_topics: Some(Box::new(topics)),
@@ -162,7 +160,8 @@ impl Query {
         }
     }
 
-    /// Lets equal requests with equal permissions share the encoded response.
+    /// Lets equal requests share the encoded response, as far as their permissions agree. The
+    /// response must not change without its index.
     pub(crate) fn shared(self) -> Query {
         Query {
             is_shared: true,
@@ -199,10 +198,12 @@ impl Query {
             .unwrap_or_else(of_topics)
     }
 
-    pub(crate) fn is_absent(&self, registry: &Registry) -> bool {
-        self.is_absent
-            .as_ref()
-            .is_some_and(|is_absent| is_absent(registry))
+    /// The version of the response in a state.
+    pub(crate) fn age(&self, registry: &Registry) -> StateVersion {
+        StateVersion {
+            restore_generation: registry.restore_generation(),
+            index: self.index(registry),
+        }
     }
 
     /// Whether the response may take so long to make that other requests must not wait for it.

@@ -1,14 +1,16 @@
 //! The wait loop behind every read of the registry.
 //!
-//! A read is a [`Query`]. Without an index it returns at once; with one, as soon as its own index
-//! has passed it, the wait time is over or the node stops. A query for a single missing object
-//! returns once when its table has changed, and then waits until the object exists: changes of
-//! other objects do not wake it. Permissions are checked in the state that the response comes from,
-//! and a change of them ends the wait. A server that is cut off ends the wait early and reports that
-//! it has no leader. An index that this cluster has never issued ends no wait, so none begins.
+//! A read is a [`Query`]. Without an index it returns at once, and so it does if its own index has
+//! passed the caller's. Otherwise it waits until its index has passed and its response differs, the
+//! wait time is over or the node stops. Many indexes are those of whole tables, so two things keep
+//! other changes from a reader: narrow topics, which cost it nothing, and a comparison of the
+//! responses, which is exact.
+//!
+//! Permissions are checked in the state that the response comes from, and a change of them ends the
+//! wait. A server that is cut off ends the wait early and reports that it has no leader. An index
+//! that this cluster has never issued ends no wait, so none begins.
 
-use bytes::Bytes;
-use callboard_cluster::acl::{Access, MissingPermission};
+use callboard_cluster::acl::Access;
 use callboard_cluster::watch::Subscription;
 use callboard_cluster::{Error, View};
 use callboard_proto::Index;
@@ -20,10 +22,11 @@ use crate::api::Api;
 use crate::guard::limits::CUT_OFF_WAIT_MAX;
 use crate::query::{Answer, Query};
 use crate::read::change_stream;
+use crate::read::encoded::{Digest, Encoded, encode};
 use crate::read::headers::{stamp, stamp_cache, stamp_lineage};
 use crate::read::wait::Wait;
 use crate::request::call::Call;
-use crate::response::cache::{SharedResponse, StateVersion};
+use crate::response::cache::StateVersion;
 use crate::response::reply::{self, Failure, Response};
 
 /// Responds to a query, after waiting for a change if it asks for one.
@@ -38,8 +41,31 @@ pub(crate) async fn read(
     if call.accept_changes && query.has_stream {
         return Box::pin(change_stream::open(call, options, query)).await;
     }
-    let view = current(call, options, &query).await?;
-    answer(call, options, &query, &view).await
+    let current = current(call, options, &query).await?;
+    answer(call, options, &query, current).await
+}
+
+/// The state that a query is served from.
+pub(crate) struct Current {
+    pub(crate) view: View,
+    /// The response that has ended the wait, which need not be encoded again.
+    compared: Option<Box<Compared>>,
+}
+
+impl From<View> for Current {
+    fn from(view: View) -> Current {
+        Current {
+            view,
+            compared: None,
+        }
+    }
+}
+
+/// A response that was encoded to compare it, with the state and the permissions that it is for.
+struct Compared {
+    age: StateVersion,
+    access: Access,
+    encoded: Encoded,
 }
 
 /// Whether this node should have a registry, and has not received any of it yet.
@@ -79,23 +105,23 @@ pub(crate) async fn current(
     call: &Call<'_>,
     options: &ReadOptions,
     query: &Query,
-) -> Result<View, Failure> {
+) -> Result<Current, Failure> {
     match options.index {
-        None => call.view(options).await,
+        None => Ok(call.view(options).await?.into()),
         // Boxed, so that a read that does not wait has a small state.
         Some(seen) => Box::pin(after_index(call, options, query, seen)).await,
     }
 }
 
-/// Waits until the index of a query has passed `seen`, and returns the state to respond from. It
-/// returns earlier when the wait is over, the registry is restored, the caller's permissions
-/// change, or this server is cut off.
+/// Waits until the response to a query has changed since the index `seen`, and returns the state to
+/// respond from. It returns earlier when the wait is over, the registry is restored, the caller's
+/// permissions change, or this server is cut off.
 async fn after_index(
     call: &Call<'_>,
     options: &ReadOptions,
     query: &Query,
     seen: Index,
-) -> Result<View, Failure> {
+) -> Result<Current, Failure> {
     let api = call.api;
 
     // Subscribe before the first look at the state, so that no change in between is missed.
@@ -114,16 +140,17 @@ async fn after_index(
     let wait = limited_wait(call, options);
     // An index that this cluster has never issued is not waited for: respond at once.
     if seen > query.index(&view.registry).on_wire() && is_foreign(api, seen, &wait).await {
-        return call.view(options).await;
+        return Ok(call.view(options).await?.into());
     }
 
     // A restore ends the wait, because the caller's index has no meaning after it.
     let restore_generation = view.registry.restore_generation();
     let mut index_to_pass = seen;
+    let mut compared = None;
     while view.registry.restore_generation() == restore_generation
         && query.index(&view.registry).on_wire() <= index_to_pass
     {
-        let was_absent = query.is_absent(&view.registry);
+        let known = known_response(call, query, &view.registry, index_to_pass).await?;
         // A blocked reader holds no state, so that the registry can be replaced in the meantime.
         drop(view);
         let woken = loop {
@@ -138,15 +165,23 @@ async fn after_index(
             }
 
             let registry = api.cluster.registry();
-            // A change of other objects in the table does not end the wait for a missing one.
-            if was_absent
-                && query.is_absent(&registry)
-                && registry.restore_generation() == restore_generation
-            {
-                index_to_pass = index_to_pass.max(query.index(&registry));
-            } else {
+            let age = query.age(&registry);
+            if age.restore_generation != restore_generation {
                 break true;
             }
+            if age.index.on_wire() <= index_to_pass {
+                continue;
+            }
+            if known.is_none() {
+                break true;
+            }
+
+            let now = encode_to_compare(call, query, &registry).await?;
+            if now.encoded.digest() != known {
+                compared = Some(Box::new(now));
+                break true;
+            }
+            index_to_pass = age.index;
         };
 
         // A server that is cut off responds from its own state. That state met the requested
@@ -168,7 +203,42 @@ async fn after_index(
 
     // Respond from the newest state, so that the encoded response can be shared with other readers.
     view.registry = api.cluster.registry();
-    Ok(view)
+    Ok(Current { view, compared })
+}
+
+/// The response that a caller has who has `seen` an index, which the query has not passed in
+/// `registry`. `None` if every higher index must end the wait.
+async fn known_response(
+    call: &Call<'_>,
+    query: &Query,
+    registry: &Registry,
+    seen: Index,
+) -> Result<Option<Digest>, Failure> {
+    // A server that lags does not know what the caller has. A later state may equal its own, and
+    // still be news.
+    if query.is_signal || registry.index().on_wire() < seen {
+        return Ok(None);
+    }
+    let known = encode_to_compare(call, query, registry).await?;
+    Ok(known.encoded.digest())
+}
+
+async fn encode_to_compare(
+    call: &Call<'_>,
+    query: &Query,
+    registry: &Registry,
+) -> Result<Compared, Failure> {
+    let access = call.access_in(registry)?;
+    query.permit(&access)?;
+
+    let age = query.age(registry);
+    // Boxed, so that a read that waits has a small state.
+    let encoded = Box::pin(encode(call, query, "", age, registry, &access)).await;
+    Ok(Compared {
+        age,
+        access,
+        encoded,
+    })
 }
 
 /// Begins the wait that a query asks for. A server that is cut off gets no changes, so it keeps the
@@ -218,19 +288,18 @@ async fn answer(
     call: &Call<'_>,
     options: &ReadOptions,
     query: &Query,
-    view: &View,
+    Current { view, compared }: Current,
 ) -> Result<Response, Failure> {
     let registry = &view.registry;
     let access = call.access_in(registry)?;
     query.permit(&access)?;
 
-    let index = query.index(registry);
-    let age = StateVersion {
-        restore_generation: registry.restore_generation(),
-        index,
+    let age = query.age(registry);
+    let encoded = match compared.filter(|it| it.age == age && it.access.is_same(&access)) {
+        Some(compared) => compared.encoded,
+        None => encode(call, query, "", age, registry, &access).await,
     };
-    let (encoded, left_out) = encode(call, query, "", age, registry, &access).await;
-    let mut response = match encoded {
+    let mut response = match encoded.answer {
         Answer::Json(body) => reply::json_bytes(body),
         Answer::Absent => {
             let mut response = reply::empty();
@@ -240,56 +309,11 @@ async fn answer(
         Answer::Ready(response) => *response,
     };
 
-    stamp(&mut response, index, view, options);
-    stamp_lineage(&mut response, call, view, &access);
+    stamp(&mut response, age.index, &view, options);
+    stamp_lineage(&mut response, call, &view, &access);
     if options.cached && query.is_cacheable {
         stamp_cache(&mut response, call);
     }
-    reply::mark_missing(&mut response, left_out);
+    reply::mark_missing(&mut response, encoded.left_out);
     Ok(response)
-}
-
-/// Encodes the response to a query from the `registry` of a datacenter, whose version is `age`.
-/// Equal reads with equal permissions share one encoding if the query allows it. Also returns the
-/// permission for lack of which rows were left out, if any.
-pub(crate) async fn encode(
-    call: &Call<'_>,
-    query: &Query,
-    datacenter: &str,
-    age: StateVersion,
-    registry: &Registry,
-    access: &Access,
-) -> (Answer, Option<MissingPermission>) {
-    let encode = || (query.answer)(registry, access, call.pretty());
-    let encoded = async {
-        let size = query.size_if_large(registry);
-        call.api.long_work.encode(size, encode).await
-    };
-    // The cache goes by the index, but the order for `?near` can change while the index stays.
-    if !query.is_shared || call.params.has("near") {
-        return (encoded.await, access.missing());
-    }
-
-    let key = call.read_key(&[datacenter, " ", access.fingerprint().unwrap_or_default()]);
-    let for_all = async {
-        let body = if let Answer::Json(body) = encoded.await {
-            body
-        } else {
-            Bytes::new()
-        };
-        SharedResponse {
-            body,
-            left_out: access.missing(),
-        }
-    };
-    let shared = call.api.answers.get(&key, age, for_all).await;
-    // In the cache, an empty body stands for `Absent`. JSON is never empty.
-    (
-        if shared.body.is_empty() {
-            Answer::Absent
-        } else {
-            Answer::Json(shared.body)
-        },
-        shared.left_out,
-    )
 }

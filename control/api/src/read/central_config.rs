@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use callboard_proto::Index;
 use callboard_proto::config_entry::{EntryKind, central};
 use callboard_registry::{ConfigRow, Registry, Topic};
 use serde_json::Value;
@@ -37,17 +36,6 @@ impl CentralConfig {
             rows.extend(KINDS.map(Topic::Config));
         }
         rows
-    }
-
-    /// The index of the response; `rows` is the index of its rows.
-    pub(crate) fn index(self, registry: &Registry, rows: Index) -> Index {
-        match self {
-            CentralConfig::Merged => KINDS
-                .into_iter()
-                .map(|kind| registry.config_index(kind))
-                .fold(rows, Ord::max),
-            CentralConfig::Apart => rows,
-        }
     }
 
     /// Starts merging for one response.

@@ -10,7 +10,7 @@ use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::{Fields, Filter};
 use callboard_proto::text::Text;
 use callboard_proto::{Instance, Node, NodeName, ServiceName};
-use callboard_registry::{InstanceRow, Registry, Topic, is_many};
+use callboard_registry::{InstanceRow, Registry, Topic};
 use serde::Serialize;
 
 use crate::query::{Query, Storable};
@@ -136,35 +136,19 @@ impl ServiceSelection {
         }
     }
 
-    /// Whether there are many of [`Self::instances`].
-    fn is_large(&self, registry: &Registry) -> bool {
-        if self.connect {
-            is_many(registry.mesh_service(&self.name))
-        } else {
-            registry.is_large(&Topic::Service(self.name.folded()))
-        }
-    }
-
     /// The query whose response `show` makes from these rows.
     pub(crate) fn query<T: Serialize>(
-        self: Arc<Self>,
+        &self,
         show: impl Fn(&Registry, &Access) -> T + Storable,
     ) -> Query {
-        let mut topics = vec![Topic::Service(self.name.folded())];
-        if self.connect {
-            // Proxies of a service are instances of other services.
-            topics.extend([Topic::Services, Topic::Checks]);
-        }
-        let selection = self.clone();
-        let query = Query::json(self.central.topics(topics), show)
-            .large_if(move |registry| selection.is_large(registry))
+        let rows = if self.connect {
+            Topic::Mesh(self.name.folded())
+        } else {
+            Topic::Service(self.name.folded())
+        };
+        Query::json(self.central.topics(vec![rows.clone()]), show)
+            .large_if(move |registry| registry.is_large(&rows))
             .shared()
-            .cacheable();
-        query.indexed(move |registry| {
-            self.connect.then(|| {
-                self.central
-                    .index(registry, registry.mesh_index(&self.name))
-            })
-        })
+            .cacheable()
     }
 }

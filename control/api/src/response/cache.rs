@@ -6,10 +6,10 @@
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, Hash, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use callboard_cluster::acl::MissingPermission;
+use callboard_cluster::acl::{Grounds, MissingPermission};
 use callboard_proto::Index;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
@@ -57,12 +57,22 @@ impl Entry {
     }
 }
 
-/// A response for all callers with the same permissions, which are part of the key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A response for several callers.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SharedResponse {
     pub(crate) body: Bytes,
     /// The permission for lack of which rows were left out.
     pub(crate) left_out: Option<MissingPermission>,
+    pub(crate) sharing: Arc<Sharing>,
+}
+
+/// What the readers of a response share besides its body.
+#[derive(Debug, Default)]
+pub(crate) struct Sharing {
+    /// Tells which callers may get the response, unless their permissions are part of its key.
+    pub(crate) grounds: Grounds,
+    /// Set by the first blocked reader that needs it.
+    pub(crate) body_hash: OnceLock<u64>,
 }
 
 /// The age of a response: the generation of states, which a restore increments, and the index in
@@ -115,7 +125,8 @@ impl ResponseCache {
             *latest = Some((age, answer.clone()));
             // A huge response counts as half of the cache, so that it is stored: a copy for each
             // reader would take more memory.
-            let size = (key.len() + answer.body.len()).min(BYTES_MAX / 2);
+            let size = key.len() + answer.body.len() + answer.sharing.grounds.size();
+            let size = size.min(BYTES_MAX / 2);
             store(&self.responses, key.to_owned(), entry.clone(), size);
         }
         answer
@@ -154,7 +165,7 @@ mod tests {
                     encoded += 1;
                     SharedResponse {
                         body: Bytes::from(index.to_string()),
-                        left_out: None,
+                        ..SharedResponse::default()
                     }
                 },
             )
@@ -180,7 +191,7 @@ mod tests {
             for query in 0..2 * QUERIES_MAX {
                 get(&cache, &query.to_string(), age, || SharedResponse {
                     body: body.clone(),
-                    left_out: None,
+                    ..SharedResponse::default()
                 });
                 get(&cache, &query.to_string(), age, || {
                     panic!("query {query} of {size} bytes is encoded twice")

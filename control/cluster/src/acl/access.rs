@@ -9,6 +9,9 @@ use callboard_proto::acl::rows::{ANONYMOUS, TokenRow};
 use callboard_proto::acl::{Authority, Level, Resource};
 use callboard_proto::bridge;
 use callboard_proto::text::Text;
+use parking_lot::Mutex;
+
+use super::grounds::Grounds;
 
 /// The resource that a check belongs to: its service, or its node.
 #[must_use]
@@ -29,6 +32,8 @@ pub struct Access {
     pub(super) left_out: OnceLock<MissingPermission>,
     /// Whether a move from Consul may still be stored in keys, with its secrets.
     pub(super) has_move_in_keys: bool,
+    /// Set while a response is made that other callers may share.
+    pub(super) grounds: Option<Box<Mutex<Grounds>>>,
 }
 
 /// A permission for lack of which a row is left out, such as `node:read`. It does not have the name
@@ -93,10 +98,49 @@ impl Access {
     #[must_use]
     pub fn anew(&self) -> Access {
         Access {
-            rights: self.rights.clone(),
-            left_out: OnceLock::new(),
+            rights: self.whole_rights().cloned(),
             has_move_in_keys: self.has_move_in_keys,
+            ..Access::default()
         }
+    }
+
+    /// As [`Self::anew`], and records the checks that follow for [`Self::into_grounds`].
+    #[must_use]
+    pub fn recording(&self) -> Access {
+        Access {
+            // Without access control, all callers are equal.
+            grounds: self.rights.as_ref().map(|_| Box::default()),
+            ..self.anew()
+        }
+    }
+
+    /// What has been asked of these permissions since [`Self::recording`].
+    #[must_use]
+    pub fn into_grounds(mut self) -> Grounds {
+        let recorded = self.grounds.take().map(|grounds| grounds.into_inner());
+        let mut grounds = recorded.unwrap_or_else(|| {
+            let mut unknown = Grounds::default();
+            unknown.make_personal();
+            unknown
+        });
+        grounds.fingerprint = self.fingerprint().map(Box::from);
+        grounds
+    }
+
+    /// Whether this caller would get the response that was made on these grounds.
+    #[must_use]
+    pub fn agrees_with(&self, grounds: &Grounds) -> bool {
+        grounds.fingerprint.as_deref() == self.fingerprint()
+            || grounds.agree_with(|resource, name, level| self.may(resource, name, level))
+    }
+
+    /// The rights, for any use other than [`Self::may`]. Such a use cannot be repeated for another
+    /// caller.
+    fn whole_rights(&self) -> Option<&Arc<Rights>> {
+        if let Some(grounds) = &self.grounds {
+            grounds.lock().make_personal();
+        }
+        self.rights.as_ref()
     }
 
     /// Allows everything: access control is off.
@@ -127,16 +171,21 @@ impl Access {
     /// Whether an action on a named resource is allowed.
     #[must_use]
     pub fn may(&self, resource: Resource, name: &str, level: Level) -> bool {
-        self.rights
+        let is_allowed = self
+            .rights
             .as_ref()
             .is_none_or(|rights| rights.authority.allows(resource, name, level))
-            && self.passes_guard(resource, || name.starts_with(bridge::PRIVATE))
+            && self.passes_guard(resource, || name.starts_with(bridge::PRIVATE));
+        if let Some(grounds) = &self.grounds {
+            grounds.lock().record(resource, name, level, is_allowed);
+        }
+        is_allowed
     }
 
     /// Whether the rights on a resource come from a rule for a prefix, and not for its own name.
     #[must_use]
     pub fn is_by_prefix(&self, resource: Resource, name: &str) -> bool {
-        let rights = self.rights.as_ref();
+        let rights = self.whole_rights();
         rights.is_some_and(|rights| rights.authority.is_by_prefix(resource, name))
     }
 
@@ -151,8 +200,7 @@ impl Access {
     /// Whether an action is allowed on every resource whose name begins with `prefix`.
     #[must_use]
     pub fn may_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {
-        self.rights
-            .as_ref()
+        self.whole_rights()
             .is_none_or(|rights| rights.authority.allows_all_under(resource, prefix, level))
             && self.passes_guard(resource, || {
                 prefix.starts_with(bridge::KEYS) || bridge::KEYS.starts_with(prefix)
@@ -194,8 +242,7 @@ impl Access {
     /// Names the caller and the first kind.
     pub fn permit_any(&self, kinds: &[Resource], level: Level) -> Result<(), Denial> {
         let may = |kind: &Resource| {
-            self.rights
-                .as_ref()
+            self.whole_rights()
                 .is_none_or(|rights| rights.authority.allows_any(*kind, level))
         };
         if kinds.iter().any(may) {
@@ -207,8 +254,7 @@ impl Access {
 
     fn denial(&self, resource: Resource, name: &str, level: Level) -> Denial {
         let accessor = self
-            .rights
-            .as_ref()
+            .whole_rights()
             .map_or_else(|| ANONYMOUS.into(), |rights| rights.accessor.clone());
         Denial {
             accessor,
@@ -234,28 +280,27 @@ impl Access {
     /// keys.
     #[must_use]
     pub fn needs_key_list(&self) -> bool {
-        self.rights
-            .as_ref()
+        self.whole_rights()
             .is_some_and(|rights| rights.key_list_policy)
     }
 
     /// A text that is equal for equal rights, and only for those; `None` if access control is off.
     #[must_use]
     pub fn fingerprint(&self) -> Option<&str> {
-        self.rights.as_ref().map(|rights| &*rights.fingerprint)
+        self.whole_rights().map(|rights| &*rights.fingerprint)
     }
 
     /// The caller's token, if it is stored in the registry.
     #[must_use]
     pub fn token(&self) -> Option<&Arc<TokenRow>> {
-        self.rights.as_ref()?.token.as_ref()
+        self.whole_rights()?.token.as_ref()
     }
 
     /// The accessor id by which [`super::Acl::access_of`] finds these permissions again; `None` if
     /// access control is off.
     #[must_use]
     pub fn accessor(&self) -> Option<Text> {
-        let rights = self.rights.as_ref()?;
+        let rights = self.whole_rights()?;
         Some(
             rights
                 .token
@@ -267,7 +312,7 @@ impl Access {
     /// Whether both hold the same cached rights.
     #[must_use]
     pub fn is_same(&self, other: &Access) -> bool {
-        match (&self.rights, &other.rights) {
+        match (self.whole_rights(), other.whole_rights()) {
             (None, None) => true,
             (Some(one), Some(two)) => {
                 Arc::ptr_eq(one, two) && self.has_move_in_keys == other.has_move_in_keys

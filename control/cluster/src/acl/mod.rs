@@ -7,10 +7,12 @@
 //!
 //! `seed` creates the built-in rows, `login` exchanges JWTs for tokens, `expiry` deletes expired
 //! tokens, `readable_secrets` decides who sees secrets, and `follow` reads the leader's settings.
+//! `grounds` tells which callers can share a response.
 
 mod access;
 mod expiry;
 mod follow;
+mod grounds;
 pub mod login;
 mod readable_secrets;
 mod resolver;
@@ -23,4 +25,5 @@ pub use crate::tokens::secret::{Secret, digest, sha256};
 pub use access::{Access, Denial, MissingPermission, of_check};
 pub use expiry::{delete_expired_tokens, now};
 pub use follow::follow_leader;
+pub use grounds::Grounds;
 pub use resolver::{Acl, AclSettings, UnknownToken};

@@ -1,11 +1,12 @@
 //! Compares blocking queries with a model, for every endpoint that supports them.
 //!
-//! From the writes alone, the model predicts whose index rises and which queries end. With one
-//! writer and a client on each endpoint, no change may be missed, and no query may end without one.
-//! With several writers, an index must never fall, one index must stand for one body, and every
-//! client must receive the last change. A test compares the list of endpoints with the API
-//! description.
+//! From the writes alone, the model predicts whose index rises. With one writer and a client on each
+//! endpoint, a query must end exactly when its response changes. With several writers, an index must
+//! never fall, one index must stand for one body, and every client must receive the last change. A
+//! test compares the list of endpoints with the API description. `every_write` needs no model, and
+//! tries every route that writes.
 
+mod every_write;
 mod model;
 mod page;
 mod writes;
@@ -62,7 +63,7 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/internal/ui/nodes", Source::Everything),
     ("/v1/internal/ui/services", Source::Everything),
     ("/v1/internal/ui/catalog-overview", Source::Everything),
-    ("/v1/internal/ui/node/m0", Source::EverythingOn(0)),
+    ("/v1/internal/ui/node/m0", Source::Everything),
     ("/v1/connect/intentions", Source::Intentions),
     (
         "/v1/connect/intentions/match?by=destination&name=s1",
@@ -74,7 +75,7 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ),
     (
         "/v1/connect/intentions/exact?source=s0&destination=s1",
-        Source::Intention(0),
+        Source::Intentions,
     ),
     (
         "/v1/connect/intentions/00000000-0000-4000-8000-000000000000",
@@ -99,7 +100,7 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/event/list", Source::Other),
     ("/v1/operator/usage", Source::NodesAndServices),
     ("/v1/coordinate/nodes", Source::Coordinates),
-    ("/v1/coordinate/node/m1", Source::CoordinateOf(1)),
+    ("/v1/coordinate/node/m1", Source::Coordinates),
 ];
 
 /// As `ENDPOINTS`, for a node with access control only.
@@ -114,13 +115,41 @@ const ACL_ENDPOINTS: &[(&str, Source)] = &[
         Source::NoRole,
     ),
     ("/v1/acl/tokens", Source::Tokens),
-    ("/v1/acl/token/self", Source::Tokens),
-    ("/v1/acl/token/{token}", Source::Tokens),
+    ("/v1/acl/token/self", Source::OwnToken),
+    ("/v1/acl/token/{token}", Source::OwnToken),
     ("/v1/acl/auth-methods", Source::Methods),
     ("/v1/acl/auth-method/m", Source::Methods),
     ("/v1/acl/binding-rules", Source::Rules),
     ("/v1/acl/binding-rule/{rule}", Source::Rules),
 ];
+
+/// Whether a query also ends for changes that its response does not show. The catalog and the keys
+/// do so as in Consul; edges and the bridge need the present index.
+fn is_signal(path: &str) -> bool {
+    let prefixes = [
+        "/v1/catalog/services",
+        "/v1/acme/state/",
+        "/v1/operator/bridge/row/",
+    ];
+    let forms_of_keys = ["?keys", "?recurse", "?raw"];
+    prefixes.iter().any(|prefix| path.starts_with(prefix))
+        || forms_of_keys.iter().any(|form| path.contains(form))
+}
+
+/// A body without the index, which that of `/v1/operator/usage` repeats.
+fn content(body: &str) -> String {
+    if !body.contains(r#""Usage":"#) {
+        return body.to_owned();
+    }
+    let body: Value = serde_json::from_str(body).expect("the body is JSON");
+    body["Usage"].to_string()
+}
+
+/// Whether a path of the API description has blocking queries.
+fn blocks(operations: &Value) -> bool {
+    let text = operations["get"]["parameters"].to_string();
+    text.contains("\"index\"") || text.contains("/index\"")
+}
 
 /// A node with initial data, the model, and the endpoints to follow.
 struct World {
@@ -141,6 +170,11 @@ impl World {
         let mut flags = vec!["-hcl", "disable_coordinates = true", "-hcl", connections];
         flags.extend(acl.then_some(["-hcl", &settings]).into_iter().flatten());
         let node = Node::dev_with(&flags);
+        // No write changes the instance of the gateway, so the model need not know it.
+        let gateway = r#"{"Node": "edge", "Address": "10.0.1.1",
+            "Service": {"Service": "g", "Kind": "ingress-gateway", "Port": 80}}"#;
+        _ = send(&node.http, "PUT", "/v1/catalog/register", gateway).ok();
+
         let mut world = World {
             node,
             acl,
@@ -326,8 +360,7 @@ fn random_writes(world: &mut World) {
 struct Effect {
     /// Queries that ended.
     woken: BTreeSet<usize>,
-    /// Endpoints whose index rose although the queried object still does not exist, so that the
-    /// query did not end.
+    /// Endpoints whose index rose while the response stayed the same, so that the query did not end.
     index_only: BTreeSet<usize>,
 }
 
@@ -393,8 +426,9 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
                     rises || now.1 == state.1,
                     "{context}: {path}: the body changed, but not the index"
                 );
-                let wakes = rises && !(before.is_absent(*source) && model.is_absent(*source));
-                if wakes {
+                // The index of a missing key is that of all keys, but only its own wakes a reader.
+                let is_signalled = rises && is_signal(path) && !matches!(source, Source::Key(_));
+                if is_signalled || content(&now.1) != content(&state.1) {
                     match updates.recv_timeout(UPDATE_LIMIT) {
                         Ok(update) => {
                             assert_eq!(update, now, "{context}: {path}: another response");
@@ -482,7 +516,10 @@ fn many_writers(world: &mut World) {
             let last = endpoint_state(&http, path);
             let mut history = drain(&updates);
             // Every client receives the last change.
-            while history.last() != Some(&last) {
+            let is_last = |update: &Update| {
+                content(&update.1) == content(&last.1) && (update.0 == last.0 || !is_signal(path))
+            };
+            while !history.last().is_some_and(is_last) {
                 let update = updates.recv_timeout(UPDATE_LIMIT);
                 history.push(update.unwrap_or_else(|_| {
                     panic!(
@@ -554,10 +591,6 @@ const COVERED_ELSEWHERE: [(&str, &str); 11] = [
 fn the_lists_contain_every_endpoint_with_blocking_queries() {
     let world = World::new(true);
     let paths = description::paths(&world.node.http, Some(MANAGEMENT));
-    let blocks = |operations: &Value| {
-        let text = operations["get"]["parameters"].to_string();
-        text.contains("\"index\"") || text.contains("/index\"")
-    };
     let described: BTreeSet<&str> = paths
         .iter()
         .filter(|(_, operations)| blocks(operations))
@@ -570,5 +603,9 @@ fn the_lists_contain_every_endpoint_with_blocking_queries() {
     let known: BTreeSet<&str> = followed
         .chain(COVERED_ELSEWHERE.map(|(path, _)| path))
         .collect();
-    assert_eq!(described, known, "in the API description, and in the lists");
+    assert_eq!(
+        described, known,
+        "left: operations with blocking queries. Add a new one to ENDPOINTS, or else to \
+         COVERED_ELSEWHERE; then update the page with CALLBOARD_WRITE_TABLES=1"
+    );
 }

@@ -1,4 +1,4 @@
-//! Predicts from the writes, by the index rules, whose index rises and which blocking queries end.
+//! Predicts from the writes, by the index rules, whose index rises.
 //!
 //! It does not use the server.
 
@@ -26,13 +26,8 @@ pub(super) enum Source {
     Config,
     ConfigOf(u8),
     Everything,
-    /// A node with its services and checks.
-    EverythingOn(u8),
     Coordinates,
-    CoordinateOf(u8),
     Intentions,
-    /// The intention of one source.
-    Intention(u8),
     /// All intentions of a destination, as one config entry.
     IntentionEntry,
     /// Instances, intentions and defaults.
@@ -47,6 +42,8 @@ pub(super) enum Source {
     Roles,
     Role,
     Tokens,
+    /// The management token, which no write changes.
+    OwnToken,
     Methods,
     Rules,
     /// A role, session, query or intention that is never created.
@@ -317,9 +314,9 @@ impl Model {
                 .defaults
                 .get(&service)
                 .map_or(self.defaults_at, |(_, at)| *at),
-            Source::Everything | Source::EverythingOn(_) => tables,
-            Source::Coordinates | Source::CoordinateOf(_) => self.coordinates_at,
-            Source::Intentions | Source::Intention(_) | Source::NoIntention => self.intentions_at,
+            Source::Everything => tables,
+            Source::Coordinates => self.coordinates_at,
+            Source::Intentions | Source::NoIntention => self.intentions_at,
             // There is only one such entry, so it changes with the table.
             Source::IntentionEntry => self.intentions_at,
             Source::Enforcement => self
@@ -332,33 +329,12 @@ impl Model {
             Source::Roots => self.roots_at,
             Source::Policies => self.policies_at,
             Source::Roles | Source::Role | Source::NoRole => self.roles_at,
-            Source::Tokens => self.tokens_at,
+            Source::Tokens | Source::OwnToken => self.tokens_at,
             Source::Methods => self.methods_at,
             Source::Rules => self.rules_at,
             Source::NoSession => self.sessions_at,
             Source::NoQuery => self.queries_at,
             Source::Other => 0,
-        }
-    }
-
-    /// Whether the queried object does not exist. Then only its creation ends the query.
-    pub(super) fn is_absent(&self, source: Source) -> bool {
-        match source {
-            Source::Key(key) => !self.keys.contains_key(&key),
-            Source::ConfigOf(service) => !self.defaults.contains_key(&service),
-            Source::CoordinateOf(node) => !self.coordinates.contains_key(&node),
-            Source::EverythingOn(node) => !self.nodes.contains_key(&node),
-            Source::Intention(source) => !self.intentions.contains_key(&source),
-            Source::IntentionEntry => self.intentions.is_empty(),
-            Source::Role => self.role.is_none(),
-            // A wait on a prefix without keys ends with a change below the part of it that other
-            // keys share.
-            Source::Prefix | Source::OtherPrefix => false,
-            _ if source.is_never_created() => true,
-            // Its index also rises when another service loses its last instance, which does not end
-            // this query.
-            Source::Service(service) => !self.service_at.contains_key(&service),
-            _ => false,
         }
     }
 }

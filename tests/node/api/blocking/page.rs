@@ -299,9 +299,10 @@ fn write_page(
     .about(&format!(
         "The test makes {} kinds of change while a query waits on each endpoint: {}. A change \
          that a row does not name did not end the query. Writing the same data again ended no \
-         query, and no response changed without its index. Only the index rises if the queried \
-         object still does not exist; a wait on a prefix without keys ends with a change below \
-         the part of it that other keys share.",
+         query, and no response changed without its index. Only the index rises if the response \
+         stays the same. As in Consul, a query for the names of all services or for the keys below \
+         a prefix ends then too, and a wait on a prefix without keys ends with a change below the \
+         part of it that other keys share.",
         by_change.len(),
         names.join(", ")
     ));
@@ -321,7 +322,7 @@ fn write_page(
         let operation =
             description::template(paths, path).expect("the API description has the path");
         let woken = of(place, |effect| &effect.woken);
-        let never = source.is_never_created() || matches!(source, Source::Other);
+        let never = source.is_never_created() || matches!(source, Source::Other | Source::OwnToken);
         assert_eq!(
             woken == "nothing",
             never,

@@ -221,6 +221,7 @@ pub(super) fn write(http: &Http, write: Write) {
                 "Service": format!("s{service}"),
                 "ID": format!("i{service}"),
                 "Port": port,
+                "Connect": {"Native": true},
             });
             put_json("/v1/catalog/register", &body)
         }
@@ -300,9 +301,9 @@ pub(super) fn write(http: &Http, write: Write) {
         Write::Gateway { service } => put_json(
             "/v1/config",
             &json!({
-                "Kind": "terminating-gateway",
+                "Kind": "ingress-gateway",
                 "Name": "g",
-                "Services": [{"Name": format!("s{service}")}],
+                "Listeners": [{"Port": 80, "Services": [{"Name": format!("s{service}")}]}],
             }),
         ),
         Write::CaKeys { keys } => put_json(

@@ -91,7 +91,9 @@ fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
         }
         Answer::Json(encode(&rows(registry, &name).for_edges(), pretty))
     });
+    // An edge needs the present index for a conditional write.
     Ok(query
+        .signal()
         .without_stream()
         .needs(Resource::Service, edge, Level::Write))
 }

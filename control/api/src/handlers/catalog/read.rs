@@ -166,7 +166,10 @@ fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
         }
         Answer::Json(encode(&services, pretty))
     });
-    Ok(query.shared().cacheable())
+
+    // As in Consul, every change of an instance ends a wait. Clients such as Spring Cloud read the
+    // instances again then.
+    Ok(query.signal().shared().cacheable())
 }
 
 fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query, Failure> {
@@ -202,49 +205,55 @@ fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, 
     // Callboard has no cluster peering, so a request with `?peer=` finds no node.
     let is_local = options.peer.is_none();
     let of_node = Topic::Node(name.folded());
+    // What may be the beginning of an id can come to mean any node.
+    let may_be_id = (name.as_str().bytes()).all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    let tables = vec![Topic::Nodes, Topic::Services];
+    let wait_topics = central.topics(if may_be_id {
+        tables.clone()
+    } else {
+        vec![of_node.clone()]
+    });
 
-    let query = Query::new(
-        central.topics(vec![Topic::Nodes, Topic::Services]),
-        move |registry, access, pretty| {
-            let node = registry
-                .node(&name)
-                .or_else(|| registry.node_by_id(name.as_str()));
-            let node = node.filter(|node| is_local && can_read_node(access, node));
+    let query = Query::new(central.topics(tables), move |registry, access, pretty| {
+        let node = registry
+            .node(&name)
+            .or_else(|| registry.node_by_id(name.as_str()));
+        let node = node.filter(|node| is_local && can_read_node(access, node));
 
-            let mut merger = central.merger(registry);
-            let instances = node
-                .into_iter()
-                .flat_map(|node| registry.instances_on(&node.name));
-            let services = instances
-                .filter(|instance| {
-                    access.allows(Resource::Service, instance.service.as_str(), Level::Read)
-                })
-                .map(|instance| {
-                    let mut shown = NodeService::of(instance);
-                    merger.merge(&instance.kind, &mut shown.proxy);
-                    shown
-                })
-                .filter(|service| filter.matches(service));
-
-            let node = node.map(|node| NodeShown::of(node, &datacenter));
-            Answer::Json(if as_list {
-                encode(
-                    &CatalogNodeServices {
-                        node,
-                        services: services.collect(),
-                    },
-                    pretty,
-                )
-            } else {
-                let services = services
-                    .map(|service| (service.id.clone(), service))
-                    .collect();
-                encode(&node.map(|node| CatalogNode { node, services }), pretty)
+        let mut merger = central.merger(registry);
+        let instances = node
+            .into_iter()
+            .flat_map(|node| registry.instances_on(&node.name));
+        let services = instances
+            .filter(|instance| {
+                access.allows(Resource::Service, instance.service.as_str(), Level::Read)
             })
-        },
-    );
+            .map(|instance| {
+                let mut shown = NodeService::of(instance);
+                merger.merge(&instance.kind, &mut shown.proxy);
+                shown
+            })
+            .filter(|service| filter.matches(service));
 
-    // The query waits on whole tables, but reads only the rows of one node. So only these decide
-    // whether its response takes long to make.
-    Ok(query.large_if(move |registry| registry.is_large(&of_node)))
+        let node = node.map(|node| NodeShown::of(node, &datacenter));
+        Answer::Json(if as_list {
+            encode(
+                &CatalogNodeServices {
+                    node,
+                    services: services.collect(),
+                },
+                pretty,
+            )
+        } else {
+            let services = services
+                .map(|service| (service.id.clone(), service))
+                .collect();
+            encode(&node.map(|node| CatalogNode { node, services }), pretty)
+        })
+    });
+
+    // The query has the index of whole tables, but reads only the rows of one node.
+    Ok(query
+        .woken_by(move |_| wait_topics.clone())
+        .large_if(move |registry| registry.is_large(&of_node)))
 }

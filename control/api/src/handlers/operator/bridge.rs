@@ -83,7 +83,8 @@ fn read(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
             )));
         }
     };
-    Ok(query.needs(Resource::Acl, "", Level::Write))
+    // The ledger is too large to be encoded for a comparison, and a bridge goes by the index.
+    Ok(query.signal().needs(Resource::Acl, "", Level::Write))
 }
 
 /// In a move that is still stored in keys, the lock of its last bridge may end.

@@ -76,8 +76,12 @@ fn counts(registry: &Registry) -> Value {
 async fn usage(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let topics = vec![Topic::Nodes, Topic::Services];
-    let awaited = Query::json(topics, |_, _| ()).needs(Resource::Operator, "", Level::Read);
-    let view = current(call, &options, &awaited).await?;
+    let awaited = Query::json(topics, |registry, _| counts(registry)).needs(
+        Resource::Operator,
+        "",
+        Level::Read,
+    );
+    let view = current(call, &options, &awaited).await?.view;
     awaited.permit(&call.access_in(&view.registry)?)?;
     let index = awaited.index(&view.registry);
     // Consul repeats the headers in the body.
