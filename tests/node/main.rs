@@ -9,12 +9,14 @@
 //! | `operation`, `configuration` | signals, metrics, configuration files, reloading |
 //! | `tls`, `private` | HTTPS; files, settings and requests that other users must not reach |
 //! | `mesh` | proxies, their certificates, intentions |
+//! | `growth` | the CPU time of every route and command among many rows |
 
 mod acl;
 mod api;
 mod configuration;
 mod conformance;
 mod consul_files;
+mod growth;
 mod image_variables;
 mod malformed;
 mod mesh;

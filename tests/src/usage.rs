@@ -44,9 +44,20 @@ pub fn resident(pid: u32) -> ProcResult<Resident> {
 /// When the process has ended.
 pub fn cpu(pid: u32) -> ProcResult<Duration> {
     let stat = Stat::from_file(format!("/proc/{pid}/stat"))?;
-    Ok(Duration::from_millis(
-        (stat.utime + stat.stime) * 1000 / rustix::param::clock_ticks_per_second(),
-    ))
+    Ok(from_ticks(stat.utime + stat.stime))
+}
+
+/// Reads the CPU time of the children of this process that have ended, in steps of a clock tick.
+///
+/// # Errors
+/// When the system has no `/proc`.
+pub fn cpu_of_children() -> ProcResult<Duration> {
+    let stat = Stat::from_file("/proc/self/stat")?;
+    Ok(from_ticks((stat.cutime + stat.cstime).unsigned_abs()))
+}
+
+fn from_ticks(ticks: u64) -> Duration {
+    Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second())
 }
 
 /// Reads the exact CPU time of each living thread, and how often it has waited.

@@ -67,6 +67,12 @@ pub(super) fn edge() -> Outcome {
     tests("binary(=data_plane) and test(/^visitors::.*long_/)")
 }
 
+/// One test at a time, because each keeps the cores busy.
+pub(super) fn growth() -> Outcome {
+    let mut command = nextest::command_for("node", Build::Debug, "test(/^growth::/)")?;
+    nextest::run_whole(command.arg("--test-threads=1"))
+}
+
 pub(super) fn diagnosis() -> Outcome {
     prepare((INSTALL.run)())?;
     tests("binary(=data_plane) and test(/^diagnosis::.*long_/)")

@@ -214,6 +214,22 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "growth",
+                "no route or command costs more among ten times the rows than its input and output",
+                runs::growth,
+            ),
+            minutes: 8,
+            concerns: &[
+                "control/api/src",
+                "control/cli/src",
+                "control/registry/src",
+                "tests/node/acl/rows",
+                "tests/node/growth",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "releases",
                 "further good and bad versions in a shop of real processes",
                 runs::releases,

@@ -1,0 +1,215 @@
+//! Cases that grow by themselves: the files of a command, the rows that a request names, and the
+//! tokens of watchers.
+
+use std::thread;
+use std::time::Duration;
+
+use callboard_tests::http::Connection;
+use callboard_tests::node::{MANAGEMENT, Node};
+use serde_json::{Value, json};
+
+use super::commands::{guarded_node, run};
+use super::rows::{SIZES, Writer, fill};
+use super::verdict::{Cost, cpu_of, judge};
+
+const WHOLE: &[(&str, &str)] = &[(
+    "one intention",
+    "the log holds the whole entry of its destination",
+)];
+
+/// Runs a command in a directory with the file `all.json`.
+fn with_file(node: &Node, line: &str, content: &Value) -> Cost {
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
+    std::fs::write(folder.path().join("all.json"), content.to_string())
+        .expect("a file can be written");
+
+    let (code, _, cost) = run(node, folder.path(), line);
+    assert_eq!(code, Some(0), "{line}");
+    cost
+}
+
+/// A resolver and a splitter for each service, of which the splitters also lead to a common one.
+fn config_apply(services: usize) -> Cost {
+    let mut entries =
+        vec![json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})];
+    for name in (0..services).map(|number| format!("s{number}")) {
+        let splits = json!([
+            {"Weight": 90, "ServiceSubset": "v1"},
+            {"Weight": 10, "Service": "common"},
+        ]);
+        entries.extend([
+            json!({"Kind": "service-resolver", "Name": name, "Subsets": {"v1": {}}}),
+            json!({"Kind": "service-splitter", "Name": name, "Splits": splits}),
+        ]);
+    }
+    with_file(&guarded_node(), "config apply ./", &entries.into())
+}
+
+/// The intentions of each service, of which only those of the first are new.
+fn apply_of_intentions(services: usize) -> Cost {
+    let node = guarded_node();
+    let mut writer = Writer::open(node.http);
+    let entry = |number: usize| {
+        let sources = ["a", "b", "c"].map(|name| json!({"Name": name, "Action": "allow"}));
+        json!({"Kind": "service-intentions", "Name": format!("s{number}"), "Sources": sources})
+    };
+    for number in 1..services {
+        writer.put("/v1/config", &entry(number));
+    }
+
+    with_file(
+        &node,
+        "config apply ./",
+        &(0..services).map(entry).collect(),
+    )
+}
+
+fn kv_import(keys: usize) -> Cost {
+    let rows = (0..keys).map(|key| json!({"key": format!("k/{key}"), "value": "dg=="}));
+    with_file(&guarded_node(), "kv import @./all.json", &rows.collect())
+}
+
+/// The lowest cost of a request in several rounds. `prepare` is not counted, and returns the body.
+fn of_request(node: &Node, request: (&str, &str), mut prepare: impl FnMut(usize) -> Value) -> Cost {
+    let (method, path) = request;
+    let mut writer = Writer::open(node.http);
+    let costs = (0..10).map(|round| {
+        let body = prepare(round);
+        cpu_of(node, || writer.send(method, path, &body)).1
+    });
+    Cost {
+        cpu: costs.min().expect("there are rounds"),
+        bytes: path.len(),
+    }
+}
+
+fn one_intention(sources: usize) -> Cost {
+    let node = guarded_node();
+    let source = |number| json!({"Name": format!("s{number}"), "Action": "allow"});
+    let sources: Value = (0..sources).map(source).collect();
+    let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+    Writer::open(node.http).put("/v1/config", &entry);
+
+    let path = "/v1/connect/intentions/exact?source=s0&destination=db";
+    of_request(
+        &node,
+        ("PUT", path),
+        |round| json!({"Action": if round.is_multiple_of(2) { "deny" } else { "allow" }}),
+    )
+}
+
+/// A check changes before each read, so that no cache has the response.
+fn no_critical_check(services: usize) -> Cost {
+    let node = guarded_node();
+    fill(node.http, services);
+    let mut writer = Writer::open(node.http);
+    of_request(&node, ("GET", "/v1/health/state/critical"), |round| {
+        writer.put("/v1/catalog/register", &with_check("other", "other", round));
+        Value::Null
+    })
+}
+
+/// The registration of an instance whose passing check has a number as its output.
+fn with_check(node: &str, service: &str, output: usize) -> Value {
+    json!({
+        "Node": node, "Address": "192.0.2.1", "Service": {"Service": service, "Port": 80},
+        "Check": {
+            "CheckID": "up", "Name": "up", "ServiceID": service, "Status": "passing",
+            "Output": output.to_string(),
+        },
+    })
+}
+
+fn assert_linear(name: &str, cost: impl Fn(usize) -> Cost) {
+    let costs = SIZES.map(|size| vec![(name.to_owned(), cost(size))]);
+    judge(costs, WHOLE, Duration::from_millis(1));
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_applying_rules_costs_their_number() {
+    assert_linear("config apply of 400 resolvers and splitters", |size| {
+        config_apply(2 * size)
+    });
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_applying_intentions_costs_their_number() {
+    assert_linear(
+        "config apply of the intentions of 100 services",
+        apply_of_intentions,
+    );
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_importing_keys_costs_their_number() {
+    assert_linear("kv import of 1,000 keys", |size| kv_import(10 * size));
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_an_intention_costs_no_more_than_its_entry() {
+    assert_linear("one intention among 100 of its service", one_intention);
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_a_read_of_critical_checks_does_not_cost_the_others() {
+    assert_linear("health/state/critical without a result", no_critical_check);
+}
+
+/// The lowest CPU time of one change of `web` while a blocking query waits with each token.
+fn change_for_watchers(node: &Node, tokens: &[&str], first_output: usize) -> Duration {
+    const PATH: &str = "/v1/health/service/web";
+    let mut writer = Writer::open(node.http);
+    let open = |_| Connection::open(node.http.address).expect("the node listens");
+    let mut connections: Vec<Connection> = tokens.iter().map(open).collect();
+
+    let costs = (first_output..first_output + 5).map(|output| {
+        let index = node.http.with_token(MANAGEMENT).get(PATH).index();
+        // Asking counts too, because a client asks again after each response.
+        let ((), cpu) = cpu_of(node, || {
+            for (connection, token) in connections.iter_mut().zip(tokens) {
+                let head = format!("GET {PATH}?index={index} HTTP/1.1\r\nHost: localhost\r\n");
+                let request = format!("{head}X-Consul-Token: {token}\r\n\r\n");
+                connection.send(request.as_bytes()).expect("the node reads");
+            }
+            node.until_waiters(u32::try_from(tokens.len()).expect("few"));
+            writer.put("/v1/catalog/register", &with_check("m0", "web", output));
+            thread::scope(|scope| {
+                for connection in &mut connections {
+                    scope.spawn(|| connection.reply("GET").expect("the query ends").ok());
+                }
+            });
+        });
+        cpu
+    });
+    costs.min().expect("there are rounds")
+}
+
+#[test]
+#[ignore = "measures CPU time: cargo verify long growth"]
+fn long_watchers_with_a_token_each_cost_about_as_much_as_with_one() {
+    let node = guarded_node();
+    let mut writer = Writer::open(node.http);
+    for number in 0..172 {
+        let instance = with_check(&format!("m{number}"), "web", 0);
+        writer.put("/v1/catalog/register", &instance);
+    }
+    let tokens: Vec<Value> = (0..100)
+        .map(|number| json!({"ServiceIdentities": [{"ServiceName": format!("s{number}")}]}))
+        .map(|token| writer.put("/v1/acl/token", &token))
+        .collect();
+    let secrets = tokens.iter().filter_map(|token| token["SecretID"].as_str());
+    let secrets: Vec<&str> = secrets.collect();
+
+    let with_one = change_for_watchers(&node, &[secrets[0]; 100], 1);
+    let with_many = change_for_watchers(&node, &secrets, 11);
+    println!(
+        "a change among 172 instances for 100 blocking queries: {with_one:.1?} with one token, \
+         {with_many:.1?} with a token each"
+    );
+    assert!(with_many < with_one * 2);
+}
