@@ -224,6 +224,14 @@ const LINES: &[(&str, &str)] = &[
         "",
         "acl templated-policy preview -name builtin/service -var name:web",
     ),
+    ("", "site schema"),
+    ("", "site import {folder}"),
+    ("", "site apply"),
+    ("", "site show"),
+    ("", "site invite unknown"),
+    // These two would change this machine. `tests/install` runs them on hosts of its own.
+    ("", "site join nonsense"),
+    ("", "site sync h1"),
     ("", "acl set-agent-token default ''"),
     (
         "",
@@ -344,6 +352,7 @@ fn every_command_is_on_the_page() {
     let path = folder.path().display().to_string();
     for (name, text) in [
         ("agent.hcl", "node_name = \"n1\"\ndata_dir = \"/tmp\"\n"),
+        ("site.toml", "[hosts]\nh1 = \"192.0.2.1\"\n"),
         (
             "defaults.hcl",
             "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n",

@@ -116,6 +116,7 @@ fn every_write_refuses_or_names_a_misspelt_field() {
                 })
             }
             "/v1/internal/acl/authorize" => json!([{"Misspelt": "x"}]),
+            path if path.starts_with("/v1/site/file/") => json!({"Text": "", "Misspelt": "x"}),
             _ => json!({"Misspelt": "x"}),
         };
         let path = if method == "PUT" {

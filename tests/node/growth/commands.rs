@@ -23,8 +23,9 @@ const WHOLE: &[(&str, &str)] = &[
 const BY_ID: &str = "an id can be on any node, and no route finds it";
 
 /// The files that the lines read.
-const FILES: [(&str, &str); 2] = [
+const FILES: [(&str, &str); 3] = [
     ("agent.hcl", "node_name = \"n1\"\ndata_dir = \"/tmp\"\n"),
+    ("site.toml", "[hosts]\nh1 = \"192.0.2.1\"\n"),
     (
         "defaults.hcl",
         "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n",
