@@ -37,6 +37,9 @@ pub(super) fn cpu_of<T>(node: &Node, work: impl FnOnce() -> T) -> (T, Duration) 
 fn cpu_during<T>(node: &Node, work: impl FnOnce() -> T) -> (T, Duration) {
     let before = cpu_by_thread(node);
     let result = work();
+
+    // The kernel counts a thread's time when it stops running, which is just after its response.
+    std::thread::sleep(Duration::from_millis(1));
     let used = cpu_by_thread(node)
         .into_iter()
         .map(|(id, time)| time.saturating_sub(before.get(&id).copied().unwrap_or_default()));
