@@ -30,8 +30,8 @@ jobs:
       - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo artifacts --guided --tag "$GITHUB_REF_NAME"
       - name: Start the arm64 binaries
         run: |
-          qemu-aarch64 target/aarch64-unknown-linux-gnu/dist/callboard --version
-          qemu-aarch64 target/aarch64-unknown-linux-gnu/dist/callboard-sidecar --version
+          qemu-aarch64 target/aarch64-unknown-linux-gnu/release/callboard --version
+          qemu-aarch64 target/aarch64-unknown-linux-gnu/release/callboard-sidecar --version
       - uses: actions/upload-artifact@v5
         with:
           name: artifacts

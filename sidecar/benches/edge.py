@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """CPU for a request and for a handshake, and memory of idle connections: the edge beside HAProxy, nginx and Traefik, with TLS.
 
-    cargo build --profile dist --package callboard-sidecar
+    cargo build --release --package callboard-sidecar
     cargo build --package callboard-control
-    sidecar/benches/edge.py target/dist/callboard-sidecar --control target/debug/callboard --traefik PATH
+    sidecar/benches/edge.py target/release/callboard-sidecar --control target/debug/callboard --traefik PATH
 
 The method is that of proxy.py. Every proxy routes by host, sets the forwarding headers, and has the same P-256 certificate.
 A request is a GET over HTTP/1.1 or HTTP/2. A handshake is a new connection with TLS 1.3 and X25519, no resumption, and one request.

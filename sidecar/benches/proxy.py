@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """CPU per request, requests per second, latency and memory of the sidecar beside HAProxy, nginx, Envoy and its floor.
 
-    cargo build --profile dist --package callboard-sidecar --package callboard-floor
+    cargo build --release --package callboard-sidecar --package callboard-floor
     cargo build --package callboard-control
-    sidecar/benches/proxy.py target/dist/callboard-sidecar --control target/debug/callboard --floor target/dist/callboard-floor --envoy PATH
+    sidecar/benches/proxy.py target/release/callboard-sidecar --control target/debug/callboard --floor target/release/callboard-floor --envoy PATH
 
 A response has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them
@@ -18,7 +18,7 @@ sidecar's inbound port; `inbound-http2`; `two-hops`, the requests of `mixed` thr
 
 With `--instructions DIRECTORY`, the sidecars, the floor and HAProxy run under callgrind, and the table has their instructions,
 allocations and system calls for a request. That leaves out the work of the kernel, but also most of the noise. A sidecar that was built
-with `CARGO_PROFILE_DIST_STRIP=false` also gets a row for each layer: see account.py. The directory gets the profiles.
+with `CARGO_PROFILE_RELEASE_STRIP=false` also gets a row for each layer: see account.py. The directory gets the profiles.
 """
 
 import argparse
@@ -42,7 +42,7 @@ import account
 BODY = "x" * 100
 TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "inbound-http2", "two-hops", "edge"]
 HTTP2_TABLES = ("http2", "grpc", "inbound-http2")
-# The instructions of the sidecar as a multiple of the floor's, with the profile `dist` on x86-64. `--check` allows 5 % more.
+# The instructions of the sidecar as a multiple of the floor's, on x86-64. `--check` allows 5 % more.
 FLOOR_RATIOS = {"mixed": 1.94, "inbound": 2.05, "http2": 1.43, "inbound-http2": 1.53}
 GROWTH_MAX = 1.05
 # A gRPC message: not compressed, 4 bytes long.

@@ -66,7 +66,7 @@ impl<'a> Compiler<'a> {
         let directory = path::absolute(directory)
             .context("finding the directory of the build")?
             .join(self.target)
-            .join("dist");
+            .join("release");
 
         // One after the other, so that the sidecar does not get the features of the control node.
         let [control, sidecar] = &PACKAGES;
@@ -84,7 +84,7 @@ impl<'a> Compiler<'a> {
     fn build_package(&self, package: &Package, more_flags: &[&str]) -> Result<()> {
         let status = self
             .cargo_build(more_flags)
-            .args(["--profile", "dist", "--bins", "--package", package.source])
+            .args(["--release", "--bins", "--package", package.source])
             .status()
             .context("starting cargo")?;
         ensure!(status.success(), "cargo build ended with {status}");

@@ -152,21 +152,19 @@ pub(super) fn instructions() -> Outcome {
     install::all(&packages, &[])?;
 
     // With the names of the functions, the benchmark shows which layer has grown.
-    run(
-        cargo(&["build", "--profile", "dist", "--target-dir", "target"])
-            .args(["--package", "callboard-sidecar"])
-            .args(["--package", "callboard-floor"])
-            .env("CARGO_PROFILE_DIST_STRIP", "false"),
-    )?;
+    run(cargo(&["build", "--release", "--target-dir", "target"])
+        .args(["--package", "callboard-sidecar"])
+        .args(["--package", "callboard-floor"])
+        .env("CARGO_PROFILE_RELEASE_STRIP", "false"))?;
 
     let mut benchmark = Command::new("python3");
     benchmark
         .current_dir(workspace())
         .args(["-B", "sidecar/benches/proxy.py"])
-        .arg("target/dist/callboard-sidecar")
+        .arg("target/release/callboard-sidecar")
         .arg("--control")
         .arg(binaries::control())
-        .args(["--floor", "target/dist/callboard-floor"])
+        .args(["--floor", "target/release/callboard-floor"])
         .args(["--instructions", "target/instructions", "--check"])
         .args(["--rounds", "2", "--seconds", "2"]);
     Ok(run(benchmark.stdout(Stdio::inherit()))?)
