@@ -264,7 +264,7 @@ fn command_names() -> Vec<String> {
         let help = String::from_utf8_lossy(&output.stdout).into_owned();
         // The main help has several groups of commands.
         let (start, end) = if names.is_empty() {
-            ("Set up and run:", "Examples:")
+            ("Daily work:", "Examples:")
         } else {
             ("Commands:", "")
         };

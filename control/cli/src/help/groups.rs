@@ -2,26 +2,29 @@
 
 use clap::Command;
 
-/// Each heading, and the names of its commands with the most common first.
-const GROUPS: [(&str, &str); 10] = [
+/// Each heading, and the names of its commands with the most common first. The first group is all
+/// that a newcomer needs to read.
+const GROUPS: [(&str, &str); 9] = [
     (
-        "Set up and run",
-        "agent init site validate reload healthcheck",
+        "Daily work",
+        "status services top doctor kv config release site",
     ),
+    ("Set up and run", "agent init validate reload healthcheck"),
     (
-        "Inspect and diagnose",
-        "status doctor top calls events monitor info rtt debug",
+        "Look closer",
+        "resolve calls checks nodes events monitor debug",
     ),
-    ("Services and nodes", "services checks nodes catalog maint"),
-    (
-        "Traffic and service mesh",
-        "release config resolve intention connect grpc",
-    ),
-    ("Keys and coordination", "kv lock session watch event exec"),
+    ("Service mesh", "intention connect grpc"),
+    ("Coordination", "lock session watch"),
     ("Security", "acl login logout tls keygen keyring"),
-    ("Cluster", "members join leave force-leave operator"),
-    ("Back up and recover", "snapshot data-dir"),
-    ("Migrate", "import export bridge"),
+    (
+        "Cluster and data",
+        "members join leave force-leave operator snapshot data-dir import export bridge",
+    ),
+    (
+        "Further commands of Consul",
+        "catalog maint info rtt event exec",
+    ),
     ("This binary", "version completion man"),
 ];
 

@@ -78,7 +78,7 @@ struct Arguments {
 enum Command {
     /// Start the application as well: pass signals on to it, drain before it ends, and exit as it
     /// does
-    #[command(after_help = "\
+    #[command(mut_args = adapt_to_run, after_help = "\
 Examples:
   callboard-sidecar run --service api --port auto --upstream users -- npm start
   callboard-sidecar run --service redis --port auto --protocol tcp -- redis-server --port {port}
@@ -277,6 +277,32 @@ async fn register_containers(flags: DockerFlags) -> anyhow::Result<()> {
 
     anyhow::ensure!(!panicked.is_cancelled(), "stopped because a task panicked");
     Ok(())
+}
+
+/// The flags that most applications need, in the order in which the help of `run` lists them.
+const DAILY_FLAGS: [&str; 8] = [
+    "service",
+    "port",
+    "upstream",
+    "check-http",
+    "protocol",
+    "mesh",
+    "control",
+    "config",
+];
+
+/// Begins the help of `run` with the daily flags. Clap lists the flags without a heading first, so
+/// every other flag needs one.
+fn adapt_to_run(flag: clap::Arg) -> clap::Arg {
+    let Some(name) = flag.get_long() else {
+        return flag;
+    };
+
+    match DAILY_FLAGS.iter().position(|daily| *daily == name) {
+        Some(position) => flag.help_heading(None).display_order(position),
+        None if flag.get_help_heading().is_none() => flag.help_heading("Registry and process"),
+        None => flag,
+    }
 }
 
 /// Leaves the flags for a local application out of the help of `edge`, which rarely has one.
