@@ -62,7 +62,8 @@ fn a_host_joins_with_one_pasted_command_and_leaves_nothing_behind() {
 fn init_adds_removes_and_replaces_servers() {
     let mut site = cluster();
     let page = read(PAGE).unwrap();
-    let (_, servers) = page.split_once("## Add a server").unwrap();
+    let (_, rest) = page.split_once("## Add a server").unwrap();
+    let (servers, _) = rest.split_once("## Restart and reboot").unwrap();
 
     // This is the only file that earlier releases wrote differently.
     let released = "sed -i '/^export/!d; s/$callboard_dir/$PWD/' env.sh";

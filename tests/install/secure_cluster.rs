@@ -58,8 +58,7 @@ fn the_page_leads_from_init_to_a_whole_installation() {
     a_host_joins_the_secondary_after_a_key_rotation(&mut site);
     a_later_server_of_the_secondary_knows_the_primary(&mut site);
     site.follow(
-        &fs::read_to_string(binaries::workspace().join("control/docs/manage-datacenters.md"))
-            .unwrap(),
+        &fs::read_to_string(binaries::workspace().join("control/docs/datacenters.md")).unwrap(),
     );
 }
 

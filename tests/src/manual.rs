@@ -77,8 +77,6 @@ fn listed_link(line: &str) -> Option<(&str, &str)> {
 mod examples {
     #[doc = include_str!("../../control/docs/failing-call.md")]
     mod failing_call {}
-    #[doc = include_str!("../../control/docs/grpc.md")]
-    mod grpc {}
     #[doc = include_str!("../../control/docs/key-store.md")]
     mod key_store {}
     #[doc = include_str!("../../control/docs/leader.md")]
@@ -87,18 +85,18 @@ mod examples {
     mod register {}
     #[doc = include_str!("../../control/docs/tokens.md")]
     mod tokens {}
+    #[doc = include_str!("../../control/docs/xds.md")]
+    mod xds {}
     #[doc = include_str!("../../sidecar/docs/allow-deny.md")]
     mod allow_deny {}
     #[doc = include_str!("../../sidecar/docs/balancing.md")]
     mod balancing {}
     #[doc = include_str!("../../sidecar/docs/failover.md")]
     mod failover {}
-    #[doc = include_str!("../../sidecar/docs/own-instance.md")]
-    mod own_instance {}
+    #[doc = include_str!("../../sidecar/docs/limit-requests.md")]
+    mod limit_requests {}
     #[doc = include_str!("../../sidecar/docs/routing.md")]
     mod routing {}
-    #[doc = include_str!("../../sidecar/docs/sticky.md")]
-    mod sticky {}
     #[doc = include_str!("../../sidecar/docs/timeouts.md")]
     mod timeouts {}
 }

@@ -14,7 +14,7 @@ use crate::sources::PACKAGES;
 
 #[test]
 fn the_directories_of_the_sdk_are_layers() {
-    assert_layers("sdk", "sdk/docs/layers.md", "## Layers");
+    assert_layers("sdk", "sdk/src/README.md", "## Layers");
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn the_pages_that_code_names_exist() {
     {
         let manuals = [
             "control/docs",
-            "control/docs/conformance",
+            "tests/expected",
             "sidecar/docs",
             "control/api/console",
             "control/api/console/vendor",

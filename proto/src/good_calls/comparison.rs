@@ -173,9 +173,10 @@ mod tests {
     use super::*;
     use crate::good_calls::TOLERANCE;
 
-    /// The examples of `diagnosis.md` and `release-reference.md`.
+    /// A new version with 200 calls, beside an old one that fails 0.5 % of 3,800. Then a service
+    /// with 240 calls, of which usually none is lost. The last number of each is beyond chance.
     #[test]
-    fn the_examples_of_the_manual_have_their_scores() {
+    fn typical_cases_have_their_scores() {
         let of_version = |bad: u32| {
             let comparison = Comparison::new(Share::new(bad, 200), 0.005, 0.01);
             comparison.paired_with(3800.0).score().round()

@@ -119,7 +119,7 @@ fn no_node_of_the_manual_serves_a_stranger() {
     assert!(starts.len() >= 8, "{starts:?}");
     starts.extend([
         (
-            own_start("image.md", "-single"),
+            own_start("packages.md", "-single"),
             Some(("CALLBOARD_MANAGEMENT_TOKEN", "secret")),
         ),
         (own_start("cluster.md", "-server -bootstrap"), None),
@@ -292,7 +292,7 @@ fn try_sidecars(flags: &str, is_on_network: bool) -> BTreeSet<&'static str> {
         "--service web --port 80 --admin 0.0.0.0:9102",
     ));
     starts.push(own_start(
-        "inbound.md",
+        "upstreams.md",
         "run --service db --port auto --protocol tcp",
     ));
     // The address of the node matters only to a sidecar that registers.

@@ -1,4 +1,4 @@
-//! Compose files that were written for Consul's image, as `image.md` describes them.
+//! Compose files that were written for Consul's image, as `packages.md` describes them.
 
 use super::engine::Engine;
 

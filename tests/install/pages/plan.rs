@@ -23,7 +23,7 @@ const TUTORIALS: &[(&str, &str)] = &[
         "tests/install/secure_cluster.rs",
     ),
     (
-        "control/docs/manage-datacenters.md",
+        "control/docs/datacenters.md",
         "tests/install/secure_cluster.rs",
     ),
     (
@@ -38,17 +38,9 @@ const TUTORIALS: &[(&str, &str)] = &[
         "control/docs/applications.md",
         "tests/install/applications/mod.rs",
     ),
-    (
-        "sidecar/docs/exec.md",
-        "tests/install/applications/database.rs",
-    ),
-    (
-        "sidecar/docs/fixed-names.md",
-        "tests/install/applications/fixed_names.rs",
-    ),
     ("control/docs/compose.md", "tests/install/docker/compose.rs"),
     ("sidecar/docs/docker.md", "tests/install/docker/labels.rs"),
-    ("sidecar/docs/shop.md", "tests/install/shop/mod.rs"),
+    ("examples/shop/README.md", "tests/install/shop/mod.rs"),
     (
         "sidecar/docs/first-steps.md",
         "tests/install/first_steps.rs",

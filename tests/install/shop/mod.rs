@@ -13,7 +13,7 @@ use crate::hosts::LIMIT;
 use crate::pages::page::read;
 use crate::site::{OWN, Site};
 
-const PAGE: &str = "sidecar/docs/shop.md";
+const PAGE: &str = "examples/shop/README.md";
 const SHOP_HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const HOSTS: [(&str, &str); 4] = [
     ("h1", "10.0.0.1"),
@@ -46,7 +46,7 @@ fn the_plain_shop_loses_no_order_when_a_copy_replaces_another() {
 fn the_secure_shop_loses_no_order_in_a_restart_and_a_reboot() {
     let mut shop = Shop::secure();
     shop.open(&CUSTOMERS[..1]);
-    shop.change("control/docs/reboot.md", "A host with applications");
+    shop.change("control/docs/change-hosts.md", "A host with applications");
     // Only the rebooted host is left to serve.
     let stop = "systemctl stop callboard-app-api callboard-app-stock callboard-app-worker";
     shop.site.check("h2", stop, "");

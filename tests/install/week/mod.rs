@@ -167,7 +167,10 @@ impl Week {
             "callboard kv put -token-file first.token a b",
             "ACL not found",
         );
-        self.follow("sidecar/docs/mesh.md");
+        let intentions = read("sidecar/docs/allow-deny.md").unwrap();
+        let (_, live_service) = intentions.split_once("## Turn on mutual TLS").unwrap();
+        self.site.follow(live_service);
+        self.expect_no_failure("turning on mutual TLS");
         self.site
             .until_shown(OWN, "curl -si http://app1:21001/", "HTTP/1.1 403 …");
         self.site
@@ -196,8 +199,9 @@ impl Week {
     }
 
     fn reboot(&mut self, absences: [Duration; 3]) {
-        let page = read("control/docs/reboot.md").unwrap();
-        let (server, agents) = page.split_once("## A client agent").unwrap();
+        let page = read("control/docs/change-hosts.md").unwrap();
+        let (_, restarts) = page.split_once("## Restart and reboot").unwrap();
+        let (server, agents) = restarts.split_once("## A client agent").unwrap();
         let (stop, start) = server.split_once("Before the next one").unwrap();
         for (host, absence) in SERVERS.into_iter().zip(absences) {
             self.site.follow(&stop.replace("s1", host));

@@ -14,7 +14,10 @@ use callboard_tests::wait;
 fn every_metric_is_documented() {
     let page = std::fs::read_to_string(workspace().join("control/docs/metrics.md"))
         .expect("the page exists");
-    let names = page
+    let (metrics, _alerts) = page
+        .split_once("\n## Prometheus")
+        .expect("the section after the metrics");
+    let names = metrics
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split_once(" | "))
         .map(|(names, _)| names);

@@ -21,7 +21,10 @@ fn sources(folder: &Path, into: &mut String) {
 fn quoted_messages_exist() {
     let page = std::fs::read_to_string(workspace().join("control/docs/troubleshoot.md"))
         .expect("the page exists");
-    let messages: Vec<&str> = page
+    let (_, section) = page
+        .split_once("\n## Messages")
+        .expect("the page lists messages");
+    let messages: Vec<&str> = section
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
         .collect();

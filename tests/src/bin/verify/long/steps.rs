@@ -635,7 +635,7 @@ const DISTRIBUTION: Group = Group {
             concerns: &[
                 "control/packaging",
                 "control/docs/compose.md",
-                "control/docs/image.md",
+                "control/docs/packages.md",
                 "sidecar/docs/docker.md",
                 "sidecar/src/docker",
                 "tests/install/docker",
