@@ -2,7 +2,7 @@
 //!
 //! `cargo verify install` installs them, and `cargo verify interop` runs the tests; `cargo verify
 //! long clients` does both for the peripheral ones. Each test writes a section of
-//! `control/docs/conformance/clients.md`.
+//! `tests/expected/clients.md`.
 
 mod database;
 mod differential;

@@ -1,5 +1,5 @@
-//! The conformance pages, `control/docs/conformance/*.md`: tables with the results of test runs,
-//! never edited by hand.
+//! The conformance pages, `tests/expected/*.md`: tables with the expected results of tests, never
+//! edited by hand.
 //!
 //! A page has one or more sections. Each section belongs to one test, which produces all of its
 //! rows, so the order of tests does not matter. A run whose results differ from the page fails;
@@ -73,7 +73,7 @@ impl Section {
                 sections(&std::fs::read_to_string(&path).unwrap_or_default()).remove(&self.title);
             assert!(
                 on_page.as_deref().map(without_installed) == Some(without_installed(&rendered)),
-                "control/docs/conformance/{}.md differs from this run in section {:?}; \
+                "tests/expected/{}.md differs from this run in section {:?}; \
                  CALLBOARD_WRITE_TABLES=1 updates it:
 {rendered}",
                 self.page,
@@ -157,7 +157,7 @@ fn without_installed(section: &str) -> String {
 
 fn path(page: &str) -> PathBuf {
     workspace()
-        .join("control/docs/conformance")
+        .join("tests/expected")
         .join(format!("{page}.md"))
 }
 

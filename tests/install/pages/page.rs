@@ -44,7 +44,7 @@ impl Page {
     /// All pages, except those that tests write by running or parsing their commands.
     pub(crate) fn all() -> Vec<Page> {
         let is_generated =
-            |path: &str| path.contains("/conformance/") || path == "control/docs/commands.md";
+            |path: &str| path.starts_with("tests/expected/") || path == "control/docs/commands.md";
         sources("md")
             .iter()
             .filter(|(path, _)| !is_generated(path))

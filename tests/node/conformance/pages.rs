@@ -12,8 +12,8 @@ const VECTORS: u8 = 50;
 
 /// The names of the pages, without the README.
 fn pages() -> BTreeSet<String> {
-    let entries = std::fs::read_dir(workspace().join("control/docs/conformance"))
-        .expect("the directory exists");
+    let entries =
+        std::fs::read_dir(workspace().join("tests/expected")).expect("the directory exists");
     let names = entries.map(|entry| {
         entry
             .expect("a directory can be read")
@@ -29,7 +29,7 @@ fn pages() -> BTreeSet<String> {
 
 #[test]
 fn the_readme_links_every_page() {
-    let readme = workspace().join("control/docs/conformance/README.md");
+    let readme = workspace().join("tests/expected/README.md");
     let text = std::fs::read_to_string(readme).expect("the README exists");
     let missing: Vec<String> = pages()
         .into_iter()

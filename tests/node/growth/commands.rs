@@ -77,7 +77,7 @@ fn bytes_in(path: &Path) -> usize {
 
 /// The lines of the page, in their order.
 fn lines() -> Vec<String> {
-    let page = workspace().join("control/docs/conformance/command-line.md");
+    let page = workspace().join("tests/expected/command-line.md");
     let page = std::fs::read_to_string(page).expect("the page exists");
     let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
     let lines = cells.filter_map(|cell| cell.strip_prefix('`')?.strip_suffix('`'));

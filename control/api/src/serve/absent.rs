@@ -5,10 +5,14 @@ const ENTERPRISE: &str = "part of Consul Enterprise";
 const PEERING: &str = "cluster peering is not supported";
 
 /// Path prefixes, each with the reason why it is not supported.
-const ABSENT: [(&str, &str); 10] = [
+const ABSENT: [(&str, &str); 11] = [
     (
         "/v1/acl/oidc/",
         "logins by OIDC are not supported; use an auth method of type jwt",
+    ),
+    (
+        "/v1/agent/metrics/certificates",
+        "this list of certificates is not supported; `callboard status` warns before one expires",
     ),
     ("/v1/namespace", ENTERPRISE),
     ("/v1/operator/area", ENTERPRISE),

@@ -452,9 +452,11 @@ impl Comparison {
             (Ok(true), None | Some(Answer::Tested(_) | Answer::Renamed(_))) => {
                 let needs_test =
                     operation.path == "/v1/config" || way.iter().any(|step| step.object == "Proxy");
-                // Gateways share objects with other entries, but nothing serves them.
+                // Gateways and their routes share objects with other entries, but nothing serves
+                // them.
                 let is_tested = self.effects.contains_key(&format!("{object}.{field}"))
-                    && !body.ends_with("-gateway");
+                    && !body.ends_with("-gateway")
+                    && !body.ends_with("-route");
                 let column = if needs_test && !is_tested {
                     &mut row.stored
                 } else {

@@ -1,4 +1,4 @@
-//! The HTTP API that Consul 1.22 documents, compared with a control node: every operation, query
+//! The HTTP API that Consul 2.0 documents, compared with a control node: every operation, query
 //! parameter and request field.
 //!
 //! The facts are in `../data`: `operations.txt` has the operations with their parameters and
