@@ -6,34 +6,23 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// Each page that the documentation includes, and the item that shows it.
-const PAGES: [(&str, &str); 21] = [
+const PAGES: [(&str, &str); 13] = [
     ("README.md", "crate"),
     ("docs/balance.md", "crate::balance::guide"),
     ("docs/calls.md", "crate::guide::calls"),
-    ("docs/failures.md", "crate::guide::failures"),
     ("docs/guide.md", "crate::guide"),
-    ("docs/intentions.md", "crate::mesh::guide"),
     ("docs/locks.md", "crate::lock::guide"),
-    ("docs/metrics.md", "crate::guide::metrics"),
-    ("docs/migrate.md", "crate::guide::migrate"),
     ("docs/mutual-tls.md", "crate::guide::mutual_tls"),
-    ("docs/rate-limits.md", "crate::server::rate_limit"),
-    ("docs/registration.md", "crate::guide::registration"),
     ("docs/retry.md", "crate::call::guide"),
     ("docs/rules.md", "crate::call::route::guide"),
     ("docs/settings.md", "crate::watch::guide"),
     ("docs/shards.md", "crate::watch::Ownership"),
     ("docs/streams.md", "crate::guide::streams"),
     ("docs/summaries.md", "crate::guide::summaries"),
-    ("docs/test-registry.md", "crate::testing::guide"),
     ("docs/testing.md", "crate::testing::guide"),
-    ("docs/watches.md", "crate::guide::watches"),
 ];
 /// The modules among these that need a feature, and cargo's variable for it.
-const FEATURES: [(&str, &str); 2] = [
-    ("crate::mesh::", "CARGO_FEATURE_TLS"),
-    ("crate::testing::", "CARGO_FEATURE_TESTING"),
-];
+const FEATURES: [(&str, &str); 1] = [("crate::testing::", "CARGO_FEATURE_TESTING")];
 
 fn main() -> io::Result<()> {
     let target = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
@@ -48,7 +37,7 @@ fn main() -> io::Result<()> {
 }
 
 fn for_rustdoc(page: &str, text: &str) -> String {
-    // A block after a mark is an excerpt, or needs more than this crate's tests have.
+    // A block after a mark is an excerpt of a program that is compiled elsewhere.
     let text = text
         .replace("\r\n", "\n")
         .replace(" -->\n```rust\n", " -->\n```rust,ignore\n");

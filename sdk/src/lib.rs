@@ -7,12 +7,12 @@
 //!
 //! | To | Call | Read |
 //! | --- | --- | --- |
-//! | register an instance, and drain it | [`Client::register`] | [`guide::registration`] |
+//! | register an instance, and drain it | [`Client::register`] | [`guide::calls`] |
 //! | call a service over HTTP | [`Client::service`] | [`call::guide`]: retries and deadlines |
 //! | connect to a database, or over other TCP | [`Client::connect`] | [`guide::calls`] |
 //! | use subscriptions, WebSockets or long polls | | [`guide::streams`] |
 //! | choose a policy, hash by key, prefer a zone | [`Client::service_with`] | [`balance::guide`] |
-//! | follow the instances of a service | [`Client::watch`] | [`guide::watches`] |
+//! | follow the instances of a service | [`Client::watch`] | [`guide::calls`] |
 //! | divide work among the instances | [`Client::watch`] | [`watch::Ownership`] |
 //! | read keys, change settings without a restart | [`Client::kv`] | [`watch::guide`] |
 //! | take a lock, elect a leader | [`Client::lock`], [`Client::election`] | [`lock::guide`] |
@@ -20,7 +20,7 @@
 //! | serve with axum or tonic; call with tonic, reqwest, hyper or tower | the module of that name | [`guide::calls`], "Adapters" |
 //! | send a part of the calls to a new version | | [`call::route::guide`] |
 //! | test without a registry | | `testing::guide` (feature `testing`) |
-//! | move from another client library | | [`guide::migrate`] |
+//! | move from another client library | | [`guide`] |
 
 // Marks each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -36,15 +36,6 @@ macro_rules! page {
 // A reader who pastes a block gets no warning about its results.
 #[doc(test(attr(allow(unused), deny(unused_must_use))))]
 pub mod guide {
-    #[doc = page!("docs/migrate.md")]
-    pub mod migrate {}
-
-    #[doc = page!("docs/registration.md")]
-    pub mod registration {}
-
-    #[doc = page!("docs/watches.md")]
-    pub mod watches {}
-
     #[doc = page!("docs/calls.md")]
     pub mod calls {}
 
@@ -53,12 +44,6 @@ pub mod guide {
 
     #[doc = page!("docs/streams.md")]
     pub mod streams {}
-
-    #[doc = page!("docs/failures.md")]
-    pub mod failures {}
-
-    #[doc = page!("docs/metrics.md")]
-    pub mod metrics {}
 
     #[doc = page!("docs/summaries.md")]
     pub mod summaries {}

@@ -16,7 +16,10 @@ pub mod load {
 }
 
 /// Limits the rate of the requests that an instance serves.
-#[doc = page!("docs/rate-limits.md")]
+///
+/// The limits are `RateLimits` in the `service-defaults` of the service. The servers of
+/// `axum::serve` and `tonic::serve` follow them by themselves. Any other tower server takes a
+/// [`RateLimitLayer`](rate_limit::RateLimitLayer), as `sidecar/docs/limit-requests.md` shows.
 pub mod rate_limit {
     pub use crate::rate_limit::{RateLimit, RateLimitLayer, RateLimiter};
 }

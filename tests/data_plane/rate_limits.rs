@@ -150,7 +150,8 @@ fn limits_that_cannot_be_applied_are_refused() {
 fn the_entry_of_the_manual_is_accepted() {
     let node = Node::dev();
     let file = tempfile::NamedTempFile::new().unwrap();
-    let page = fs::read_to_string(binaries::workspace().join("sdk/docs/rate-limits.md")).unwrap();
+    let page =
+        fs::read_to_string(binaries::workspace().join("sidecar/docs/limit-requests.md")).unwrap();
     fs::write(
         &file,
         page.split("```")

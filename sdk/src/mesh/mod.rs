@@ -3,11 +3,8 @@
 //! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials`
 //! keeps current without dropping a connection. Both sides present one, and `peer_verifier` checks
 //! the other side's: a caller verifies the name of the service that it calls, and a server
-//! authorizes the caller by its intentions (see [`guide`]). Works with every proxy that has
-//! a certificate of the same CA.
-
-#[doc = page!("docs/intentions.md")]
-pub mod guide {}
+//! authorizes the caller by its intentions (see [`crate::guide::mutual_tls`]). Works with every
+//! proxy that has a certificate of the same CA.
 
 pub(crate) mod accept;
 mod caller;

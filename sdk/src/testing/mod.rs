@@ -8,7 +8,6 @@
 //! its use see [`guide`].
 
 #[doc = page!("docs/testing.md")]
-#[doc = page!("docs/test-registry.md")]
 pub mod guide {}
 
 mod fault;

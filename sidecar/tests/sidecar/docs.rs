@@ -91,7 +91,7 @@ fn the_configuration_reference_is_up_to_date() {
         write!(page, "\n## {title}\n\n").unwrap();
         table(&mut page, &schema["$defs"][name], &schema);
     }
-    check_page("configuration.md", &page);
+    check_page("docs/configuration.md", &page);
 }
 
 #[tokio::test]
@@ -121,6 +121,6 @@ async fn the_metrics_reference_is_up_to_date() {
             writeln!(page, "| `{name}` | {kind} | {labels} | {help} |").unwrap();
         }
     }
-    check_page("metrics.md", &page);
+    check_page("docs/metrics.md", &page);
     sidecar.end().await.unwrap();
 }

@@ -14,8 +14,10 @@ use super::stage::{Stage, until_ends_with, until_greeted};
 use super::visibility::until_shown;
 
 fn block(language: &str) -> &'static str {
-    let page = include_str!("../../../sidecar/docs/traefik.md");
-    page.split("```")
+    let page = include_str!("../../../sidecar/docs/edge.md");
+    let (_, section) = page.split_once("## Use Traefik instead").unwrap();
+    section
+        .split("```")
         .find_map(|part| part.strip_prefix(language))
         .unwrap()
 }

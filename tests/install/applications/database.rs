@@ -1,4 +1,4 @@
-//! Follows the page about `exec`, with PostgreSQL and its clients.
+//! Follows the section about `exec`, with PostgreSQL and its clients.
 
 use callboard_tests::needs;
 
@@ -6,7 +6,7 @@ use super::{cluster, source};
 use crate::pages::page::read;
 use crate::site::OWN;
 
-const PAGE: &str = "sidecar/docs/exec.md";
+const PAGE: &str = "sidecar/docs/database.md";
 
 #[test]
 #[ignore = "needs PostgreSQL, and root for namespaces: cargo verify"]
@@ -40,7 +40,8 @@ fn psql_and_pg_dump_own_the_terminal_and_standard_output() {
 
     // A reader takes a moment, in which the intention reaches the host.
     let page = read(PAGE).unwrap();
-    let (intention, clients) = page.split_once("## Run a client").unwrap();
+    let (_, section) = page.split_once("## Reach it from your computer").unwrap();
+    let (intention, clients) = section.split_once("Then run the client").unwrap();
     let psql = "callboard-sidecar exec --service admin --upstream db -- psql -h 127.0.0.1 -p {port} -U shop";
     site.follow(intention);
     site.until(OWN, &format!("{psql} -c ''"));

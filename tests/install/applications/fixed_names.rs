@@ -1,4 +1,4 @@
-//! Follows the page about fixed names, with Redis and two callers on one host under systemd.
+//! Follows the section about fixed names, with Redis and two callers on one host under systemd.
 
 use callboard_tests::needs;
 
@@ -6,7 +6,7 @@ use super::cluster;
 use crate::pages::page::read;
 use crate::site::Site;
 
-const PAGE: &str = "sidecar/docs/fixed-names.md";
+const PAGE: &str = "sidecar/docs/by-name.md";
 
 /// Waits until `vote` has counted a vote that it casts from now on.
 fn until_vote_counts(site: &mut Site) {
@@ -21,7 +21,8 @@ fn two_applications_call_one_fixed_name_with_their_own_identities() {
     needs::program("redis-server");
     let mut site = cluster();
     let page = read(PAGE).unwrap();
-    let (of_site, own_unit) = page.split_once("## In a unit of your own").unwrap();
+    let (_, section) = page.split_once("## Keep the host names").unwrap();
+    let (of_site, own_unit) = section.split_once("### In a unit of your own").unwrap();
 
     site.follow(of_site);
     until_vote_counts(&mut site);

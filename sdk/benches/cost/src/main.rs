@@ -1,5 +1,5 @@
 //! The CPU time of a request through each interface of the SDK, beside the library that an
-//! application would use without it. `sdk/docs/calls.md` has the command and the results.
+//! application would use without it. `sidecar/docs/comparison.md` has the command and the results.
 //!
 //! The optional arguments are the number of rounds, and a part of the names of the wanted rows.
 //!

@@ -3,7 +3,7 @@
 //!
 //! An ejection is hard (a connection was refused) or soft (its weight would be too low to notice a
 //! recovery). Soft ejections are limited to a share of the service, see `ejection`. The rules are
-//! described for users in `docs/failures.md`.
+//! described for users in `docs/balance.md`.
 //!
 //! ```text
 //!         eject            time is over, claim

@@ -362,15 +362,15 @@ impl From<TcpStream> for Raw {
     }
 }
 
-/// Compares a page with its text in the repository, or writes it.
+/// Compares a page with its text in the repository, or writes it. The path is within this package.
 pub(crate) fn check_page(page: &str, text: &str) {
-    let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/{page}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, text).unwrap();
     }
     let known = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         known == text,
-        "docs/{page} is out of date; run with UPDATE_DOCS=1"
+        "{page} is out of date; run with UPDATE_DOCS=1"
     );
 }

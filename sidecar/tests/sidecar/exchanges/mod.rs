@@ -282,5 +282,5 @@ fn the_page_about_forwarding_is_up_to_date() {
             difference.does, difference.clause
         ));
     }
-    crate::common::check_page("forwarding.md", &page);
+    crate::common::check_page("tests/sidecar/exchanges/forwarding.md", &page);
 }
