@@ -46,7 +46,7 @@ fn the_go_client_registers_locks_configures_and_watches() {
         std::fs::read_to_string(file("go_client/go.mod")).expect("reading go.mod succeeds");
     let version = module
         .lines()
-        .find_map(|line| line.split_once("hashicorp/consul/api v"))
+        .find_map(|line| line.split_once("hashicorp/consul/api/v2 v"))
         .expect("go.mod has it")
         .1;
     let mut client = Client::new("Go client").version(version);
