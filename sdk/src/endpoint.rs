@@ -6,6 +6,7 @@
 //! module knows neither the wire format nor snapshots nor policies; `catalog` holds endpoints and
 //! `balance` picks among them.
 
+mod backlog;
 mod call_log;
 mod clients;
 mod clock;
@@ -32,9 +33,11 @@ use std::net::{IpAddr, SocketAddr};
 use callboard_proto::condition::Phase;
 use callboard_proto::ports;
 
+pub(crate) use backlog::{Arrival, QueueTooLong};
 pub(crate) use call_log::{CallLog, CallRecord, DeferredCall, EndedCall, PendingCall, Period};
 pub(crate) use clients::ClientId;
 pub use clock::Clock;
+pub(crate) use clock::micros;
 pub use ejection::Ejection;
 pub(crate) use failure::Class;
 pub(crate) use history::Evidence;

@@ -5,20 +5,23 @@
 
 Each proxy has instances of its own, and all are called at the same random times. The fault begins after one second.
 A call is bad unless it gets status 200 and its whole body within ten times the usual latency; callers give up after half a
-second. The table has the bad calls in percent of those made during the fault. The sidecar has its defaults, and `--zone` where
+second, or after a whole one in the surge. The table has the bad calls in percent of those made during the fault. The sidecar has its defaults, and `--zone` where
 there are zones. The peers ignore zones, which costs them the fewest calls. They have active checks, a timeout that fits the latency,
 and retries at another instance. Envoy has least_request and outlier detection that looks every second; HAProxy has leastconn and `observe`.
 "turns" calls the instances in turn, without a proxy.
+Where calls exceed the capacity, the peers' timeout is just below the callers'. With a hot key, all proxies hash without a bound on the load.
 Only in a chain does a proxy repeat a request after a 503, and after 1 s. There a call has 3 s, and the peers eject nothing.
 A proxy that is not installed is left out; `cargo verify install` installs both.
 BIN_DIR has the binaries `callboard` and `callboard-sidecar`. Everything runs on loopback.
 """
-import argparse, asyncio, contextlib, dataclasses, glob, itertools, json, os, random, shutil, socket, subprocess, tempfile, time, urllib.request
+import argparse, asyncio, contextlib, dataclasses, glob, heapq, itertools, json, os, random, shutil, socket, subprocess, tempfile, time, urllib.request
 from collections.abc import Callable
 
 PATIENCE = 0.5
 CHAIN_PATIENCE = 3
 CHAIN_TIMEOUT = 1
+SURGE = range(5, 15)  # The seconds in which the rate of a surge applies.
+STALL = 0.8
 NOTICED = 8  # Seconds in which the checks of every proxy notice a change.
 
 
@@ -34,7 +37,10 @@ class Scenario:
     standby: int = 0
     tcp: bool = False
     zones: str = ""  # The zone of each caller. The instances are in a, b and c in turn, and those in a break.
-    one_worker: bool = False
+    workers: int = 0  # Of each instance, which queues further calls. 0 for any number.
+    patience: float = PATIENCE
+    surge: int = 0  # The rate for ten seconds.
+    hot_key: bool = False  # Calls have a key. Half of them have the same, and the others one of 1,000.
     chain: bool = False  # A second tier of instances and proxies stands before the instances.
     weight: int = 1  # Of the first instance.
     streams: str = ""  # The path of 30 calls that stay open. Then the last instance starts.
@@ -64,16 +70,21 @@ SCENARIOS = {
     "tcp-hung": Scenario("TCP: one instance never responds", "hung", tcp=True),
     "local-500": Scenario("both instances respond with 500; a failover target is healthy", "500", broken=2, instances=2, standby=2),
     "local-hung": Scenario("both instances hang; a failover target is healthy", "hung", broken=2, instances=2, standby=2),
-    "busy": Scenario("no fault; 24 callers load instances with one worker to 75 %", latency=25, rate=150, callers=24, one_worker=True),
+    "busy": Scenario("no fault; 24 callers load instances with one worker to 75 %", latency=25, rate=150, callers=24, workers=1),
     "zone-slow": Scenario("one zone of three is twenty times slower", "slow", instances=6, rate=60, callers=3, zones="abc"),
     "zone-half": Scenario("one zone of three fails every second call", "half", instances=6, rate=60, callers=3, zones="abc"),
     "zone-hung": Scenario("one zone of three hangs", "hung", instances=6, rate=60, callers=3, zones="abc"),
     "zone-crowd": Scenario("one zone of three has four of six callers, at 60 % of the whole capacity",
-                           instances=6, latency=25, rate=144, callers=6, zones="aaaabc", one_worker=True),
+                           instances=6, latency=25, rate=144, callers=6, zones="aaaabc", workers=1),
     "chain-stop": Scenario("two tiers retry; the last, at half of its capacity, stands still for 1.5 s", "pause",
-                           broken=3, instances=3, latency=50, rate=30, one_worker=True, chain=True),
+                           broken=3, instances=3, latency=50, rate=30, workers=1, chain=True, patience=CHAIN_PATIENCE),
     "chain-503": Scenario("two tiers retry; for 10 s the last does its work and then responds with 503", "late-503",
-                          broken=3, instances=3, latency=50, rate=30, one_worker=True, chain=True),
+                          broken=3, instances=3, latency=50, rate=30, workers=1, chain=True, patience=CHAIN_PATIENCE),
+    "surge": Scenario("slow instances with two workers; the load rises from 70 to 150 % of their capacity for 10 s", "overload",
+                      instances=4, latency=100, rate=56, surge=120, workers=2, patience=1),
+    "hot-key": Scenario("hashing; one key has half of the calls, more than one instance can serve", "overload",
+                        latency=50, rate=100, workers=2, hot_key=True),
+    "stalls": Scenario("every second, the next instance stands still for 0.8 s", "stalls", rate=100),
 }
 PORTS = set()
 
@@ -92,25 +103,27 @@ def free_port() -> int:
 
 
 class Instance:
-    def __init__(self, latency: float, weight: int = 1, zone: str = "", one_worker: bool = False):
-        self.latency, self.weight, self.zone, self.one_worker = latency, weight, zone, one_worker
+    def __init__(self, latency: float, weight: int = 1, zone: str = "", workers: int = 0):
+        self.latency, self.weight, self.zone = latency, weight, zone
         self.fault, self.calls = "", 0
-        self.busy_until = self.fails_until = 0.0
+        self.busy_until = [0.0] * workers
+        self.stalled_until = self.fails_until = 0.0
         self.is_up, self.streams = True, set()
 
     def begin_fault(self, fault: str) -> None:
         self.fault = fault
         if fault == "pause":
-            self.busy_until = time.monotonic() + 1.5
+            self.stalled_until = time.monotonic() + 1.5
         if fault == "late-503":
             self.fails_until = time.monotonic() + 10
 
     async def work(self) -> int:
         """Returns the status. The work is done even if its caller has left."""
         now = time.monotonic()
-        begin = max(now, self.busy_until) if self.one_worker else now
-        self.busy_until = begin + self.latency * (20 if self.fault == "slow" else 1)
-        await asyncio.sleep(self.busy_until - now)
+        end = max(now, self.stalled_until, min(self.busy_until, default=now)) + self.latency * (20 if self.fault == "slow" else 1)
+        if self.busy_until:
+            heapq.heapreplace(self.busy_until, end)
+        await asyncio.sleep(end - now)
         return 503 if time.monotonic() < self.fails_until else 200
 
     async def start(self):
@@ -177,6 +190,8 @@ class Caller:
         """Returns the time after which a call is bad, within the patience of its caller. Without a fault a timeout only does harm."""
         if self.scenario.chain:
             return CHAIN_TIMEOUT
+        if self.scenario.fault in ("overload", "stalls"):
+            return 0.9 * self.scenario.patience
         return min(10 * self.instances[0].latency, 0.8 * PATIENCE) if self.scenario.fault else 60
 
     def peer_takes_turns(self) -> bool:
@@ -201,6 +216,7 @@ def sidecar(args: argparse.Namespace, caller: Caller) -> list[str]:
         put("/v1/config", {"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": name + "-standby"}}})
 
     upstream = "%s=127.0.0.1:%d" % (name, caller.port) + ",protocol=tcp" * caller.scenario.tcp
+    upstream += ",policy=hash:header=x-key" * caller.scenario.hot_key
     command = [args.bin_dir + "/callboard-sidecar", "--control", args.control, "--upstream", upstream]
     if caller.zone:
         command += ["--zone", caller.zone]
@@ -225,6 +241,8 @@ def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
     route = {"match": {"prefix": "/"}, "route": {"cluster": "web", "retry_policy": retry}}
     if scenario.streams:
         route["route"]["timeout"] = "0s"
+    if scenario.hot_key:
+        route["route"]["hash_policy"] = [{"header": {"header_name": "x-key"}}]
     manager = {"@type": kind + "filters.network.http_connection_manager.v3.HttpConnectionManager", "stat_prefix": "web",
                "route_config": {"virtual_hosts": [{"name": "web", "domains": ["*"], "routes": [route]}]},
                "http_filters": [{"name": "router", "typed_config": {"@type": kind + "filters.http.router.v3.Router"}}]}
@@ -236,7 +254,8 @@ def envoy(args: argparse.Namespace, caller: Caller) -> list[str]:
     check = {"timeout": "2s", "interval": "2s", "unhealthy_threshold": 3, "healthy_threshold": 1, "http_health_check": {"path": "/health"}}
     if scenario.streams:
         check["no_traffic_interval"] = check["interval"]
-    cluster = {"name": "web", "lb_policy": "ROUND_ROBIN" if caller.peer_takes_turns() else "LEAST_REQUEST", "health_checks": [check],
+    policy = "MAGLEV" if scenario.hot_key else "ROUND_ROBIN" if caller.peer_takes_turns() else "LEAST_REQUEST"
+    cluster = {"name": "web", "lb_policy": policy, "health_checks": [check],
                "load_assignment": {"cluster_name": "web", "endpoints": endpoints}}
     if scenario.fault and not scenario.chain:
         cluster["common_lb_config"] = {"healthy_panic_threshold": {"value": 0}}
@@ -257,24 +276,29 @@ def haproxy(args: argparse.Namespace, caller: Caller) -> list[str]:
     lines = ["global", "nbthread 1", "defaults", "timeout connect 2s", "timeout client 60s", "timeout check 2s",
              "timeout server %dms" % (1000 * timeout), "retries 2", "option redispatch 1"]
     lines += ["mode tcp"] if scenario.tcp else ["mode http", "retry-on conn-failure empty-response" + " response-timeout 503" * scenario.chain]
-    lines += ["listen web", "bind 127.0.0.1:%d" % caller.port, "option httpchk GET /health", "option allbackups",
-              "balance " + ("roundrobin" if caller.peer_takes_turns() else "leastconn")]
+    lines += ["listen web", "bind 127.0.0.1:%d" % caller.port, "option httpchk GET /health", "option allbackups"]
+    if scenario.hot_key:
+        lines += ["balance hdr(x-key)", "hash-type consistent"]
+    else:
+        lines += ["balance " + ("roundrobin" if caller.peer_takes_turns() else "leastconn")]
 
     # Each passing check resets the count of errors, and only `rise` keeps a broken instance out: for 30 s, as in Envoy.
-    if scenario.fault and not scenario.chain:
-        lines += ["default-server inter 10s rise 3 observe layer%d error-limit 3 on-error mark-down" % (4 if scenario.tcp else 7)]
+    # An instance that is only overloaded must return as soon as its queue is empty. One that stalls is back before that would help.
+    if scenario.fault and not scenario.chain and scenario.fault != "stalls":
+        checks = "inter 1s rise 1" if scenario.fault == "overload" else "inter 10s rise 3"
+        lines += ["default-server %s observe layer%d error-limit 3 on-error mark-down" % (checks, 4 if scenario.tcp else 7)]
     lines += ["server s%d 127.0.0.1:%d weight %d check" % (one.port, one.port, one.weight) + " backup" * (one in caller.standby)
               for one in caller.instances + caller.standby]
     return ["haproxy", "-db", "-f", caller.write("cfg", "\n".join(lines) + "\n")]
 
 
-async def call(port, idle, path, patience):
+async def call(port, idle, path, patience, key=0):
     """Returns the status, or 0. Without `idle`, each call has its own connection."""
     writer = None
     try:
         async with asyncio.timeout(patience):
             reader, writer = idle.pop() if idle else await asyncio.open_connection("127.0.0.1", port)
-            writer.write(b"GET %s HTTP/1.1\r\nHost: web\r\n\r\n" % path)
+            writer.write(b"GET %s HTTP/1.1\r\nHost: web\r\nX-Key: %d\r\n\r\n" % (path, key))
             head = await reader.readuntil(b"\r\n\r\n")
             if b"content-length: 2\r\n" in head.lower():
                 await reader.readexactly(2)
@@ -346,14 +370,14 @@ async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenar
 async def measure(args, proxy, name, rate, all_started):
     scenario, draws = SCENARIOS[name], random.Random(args.seed)
     latency = (scenario.latency or args.latency) / 1000
-    instances = [Instance(latency, scenario.weight if at == 0 else 1, scenario.zones and "abc"[at % 3], scenario.one_worker)
+    instances = [Instance(latency, scenario.weight if at == 0 else 1, scenario.zones and "abc"[at % 3], scenario.workers)
                  for at in range(scenario.instances or args.instances)]
     standby = [Instance(latency) for _ in range(scenario.standby)]
-    patience, good_time = (CHAIN_PATIENCE, CHAIN_PATIENCE) if scenario.chain else (PATIENCE, latency * 10)
+    good_time = scenario.patience if scenario.chain else latency * 10
 
-    async def is_bad(port, path):
+    async def is_bad(port, path, key):
         began = time.monotonic()
-        return await call(port, idle[port], path, patience) != 200 or time.monotonic() - began > good_time
+        return await call(port, idle[port], path, scenario.patience, key) != 200 or time.monotonic() - began > good_time
 
     with contextlib.ExitStack() as cleanup:
         instances[-1].is_up = not scenario.streams
@@ -367,19 +391,23 @@ async def measure(args, proxy, name, rate, all_started):
         await all_started.wait()
 
         # Callers that took turns would keep their rotations in step, and fill one queue after the other.
-        is_random = scenario.one_worker and proxy is not turns
-        count = rate * (1 + args.seconds)
-        callers = random.Random(-1 - args.seed).choices(ports, k=count) if is_random else itertools.cycle(ports)
+        is_random = scenario.workers and proxy is not turns
+        rates = [scenario.surge if scenario.surge and second in SURGE else rate for second in range(1 + args.seconds)]
+        rate_of_each_call = [rate for rate in rates for _ in range(rate)]
+        callers = random.Random(-1 - args.seed).choices(ports, k=len(rate_of_each_call)) if is_random else itertools.cycle(ports)
 
         due, counted, others = time.monotonic(), [], []
-        for number, port in zip(range(count), callers):
-            due += draws.expovariate(rate)
+        for number, (rate_now, port) in enumerate(zip(rate_of_each_call, callers)):
+            due += draws.expovariate(rate_now)
             await asyncio.sleep(due - time.monotonic())
             if number == rate:
                 for one in instances[::3] if scenario.zones else draws.sample(instances, scenario.broken):
                     one.begin_fault(scenario.fault)
+            if scenario.fault == "stalls" and number >= rate and number % rate == 0:
+                instances[number // rate % len(instances)].stalled_until = time.monotonic() + STALL
             path = b"/bad" if name == "bad-path" and number >= rate and draws.random() < 0.5 else b"/"
-            (counted if number >= rate and path == b"/" else others).append(asyncio.create_task(is_bad(port, path)))
+            key = draws.randint(1, 1000) if scenario.hot_key and draws.random() < 0.5 else 0
+            (counted if number >= rate and path == b"/" else others).append(asyncio.create_task(is_bad(port, path, key)))
         bad = await asyncio.gather(*counted)
         await asyncio.gather(*others)
     if name == "weights":

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use super::request::PickRequest;
 use crate::endpoint::{
-    CallLabel, CallRecord, Class, DeferredCall, Endpoint, EndpointKey, EndpointStats, Expected,
-    Failure, LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall,
+    Arrival, CallLabel, CallRecord, DeferredCall, Endpoint, EndpointKey, EndpointStats, Expected,
+    Failure, LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall, QueueTooLong,
 };
 use crate::error::Rejection;
 use crate::snapshot::Member;
@@ -34,6 +35,8 @@ pub struct PickGuard {
     stream_since_us: Option<u64>,
     /// The time to its response, once that has begun.
     response_after_us: Option<u32>,
+    /// The calls that it competed with at its start, and itself; 0 unless it is a request.
+    queued: u32,
     /// Shows a release that the call still waits.
     pending: Option<Arc<PendingCall>>,
     pub(crate) label: CallLabel,
@@ -80,6 +83,7 @@ impl PickGuard {
             expected: None,
             stream_since_us: None,
             response_after_us: None,
+            queued: 0,
             pending: None,
             label: CallLabel::default(),
             is_used: false,
@@ -97,6 +101,25 @@ impl PickGuard {
         self.is_used = true;
         self.label.record = record;
         self.pending = self.stats().pending(&record);
+    }
+
+    /// Decides whether a request may join the queue of the endpoint. If so, its end shows how long
+    /// that queue is. `describe` gets the calls that the request competes with, and itself.
+    #[inline]
+    pub(crate) fn join_queue(
+        &mut self,
+        request: &PickRequest<'_>,
+        describe: impl FnOnce(u32) -> Arrival,
+    ) -> Result<(), QueueTooLong> {
+        let stats = self.member.stats();
+        let queued = u32::try_from(request.load_at(stats)).unwrap_or(u32::MAX);
+        if stats.backlog.may_refuse() {
+            stats
+                .backlog
+                .admit(describe(queued), stats.clock().micros())?;
+        }
+        self.queued = queued;
+        Ok(())
     }
 
     /// Notes how long the call is expected to be. Call it right after the pick.
@@ -215,6 +238,7 @@ impl PickGuard {
         } else {
             self.stats().time_head(took_us, now_us);
         }
+        self.note_queue(took_us, None);
         self.response_after_us = Some(took_us);
         self.progress = Progress::Answered { took_us };
         self.pending = None;
@@ -230,12 +254,11 @@ impl PickGuard {
     /// As [`Self::record`], with the cause of a failure.
     #[inline]
     pub(crate) fn end(&mut self, failure: Option<Failure>) {
-        // A status such as 404 may be the right response, so its time is the endpoint's latency.
-        let is_response = match failure {
-            None => true,
-            Some(failure) => failure.class().is_some_and(|class| class < Class::Silent),
-        };
-        self.record_duration(is_response);
+        let was_waiting = matches!(self.progress, Progress::Waiting { .. });
+        self.record_duration(failure);
+        if was_waiting {
+            self.note_queue(self.label.record.took_us, failure);
+        }
         let ended = self.stats().record_end(failure, &self.label);
         self.deferred = ended.filter(|_| self.is_deferring);
         self.label.record.is_logged = true;
@@ -245,6 +268,30 @@ impl PickGuard {
         if let Some(address) = &mut self.address {
             address.label.record.client = self.label.record.client;
             address.end(failure);
+        }
+    }
+
+    /// Records what the end of a request's wait says about the queue of the endpoint.
+    #[inline]
+    fn note_queue(&self, waited_us: u32, failure: Option<Failure>) {
+        if self.queued == 0 || self.is_long_poll(waited_us) {
+            return;
+        }
+
+        let stats = self.stats();
+        match failure {
+            Some(failure) if failure.is_unanswered() => {
+                // A call that was alone has not waited for any other of this caller.
+                if self.queued > 1 && !self.is_superseded() {
+                    let client = self.label.record.client;
+                    stats
+                        .backlog
+                        .lost(client, waited_us, stats.clock().micros());
+                }
+            }
+            // A quick error may not have passed the queue.
+            Some(failure) if !failure.is_response() => {}
+            _ => stats.backlog.answered(waited_us, self.queued),
         }
     }
 
@@ -302,15 +349,27 @@ impl PickGuard {
         self.is_superseded = Some(Arc::clone(is_superseded));
     }
 
+    /// Reports whether this is the slower attempt of a hedged call, which is cancelled on purpose.
+    fn is_superseded(&self) -> bool {
+        let flag = self.is_superseded.as_ref();
+        flag.is_some_and(|flag| flag.load(Relaxed))
+    }
+
     /// Records the duration of the call, once. Unless the call got a valid response, the duration
     /// is only a lower bound of the latency.
     #[inline]
-    fn record_duration(&mut self, is_response: bool) {
+    fn record_duration(&mut self, failure: Option<Failure>) {
+        let is_response = failure.is_none_or(Failure::is_response);
         self.pending = None;
         let (took_us, now_us) = match std::mem::replace(&mut self.progress, Progress::Recorded) {
             Progress::Waiting { begun_us } => {
-                self.stats().response_times().stop_waiting(begun_us);
                 let now_us = self.stats().clock().micros();
+                let times = self.stats().response_times();
+                if failure.is_some_and(Failure::is_unanswered) {
+                    times.lost(begun_us, now_us);
+                } else {
+                    times.stop_waiting(begun_us);
+                }
                 (elapsed_us(begun_us, now_us), now_us)
             }
             Progress::Answered { took_us } => (took_us, self.stats().clock().micros()),
@@ -337,9 +396,8 @@ impl PickGuard {
 
         let Progress::Waiting { begun_us } = self.progress else {
             // If the response had begun, its time stands.
-            let is_response = true;
             let has_response = matches!(self.progress, Progress::Answered { .. });
-            self.record_duration(is_response);
+            self.record_duration(None);
             if has_response {
                 self.stats().log_success(&self.label);
             }
@@ -347,7 +405,8 @@ impl PickGuard {
         };
 
         // A caller that gives up early, or panics, is no evidence of a slow endpoint.
-        let waited_us = elapsed_us(begun_us, self.stats().clock().micros());
+        let now_us = self.stats().clock().micros();
+        let waited_us = elapsed_us(begun_us, now_us);
         let is_long_poll = self.is_long_poll(waited_us);
         let is_overdue =
             self.stats().is_overdue(waited_us) && !is_long_poll && !std::thread::panicking();
@@ -356,10 +415,7 @@ impl PickGuard {
             return;
         }
 
-        // The slower attempt of a hedged call is cancelled on purpose.
-        let flag = self.is_superseded.as_ref();
-        let is_superseded = flag.is_some_and(|flag| flag.load(Relaxed));
-        if !is_superseded {
+        if !self.is_superseded() {
             self.label.record.took_us = waited_us;
             self.stats().count_cancelled(&self.label);
         }
@@ -369,7 +425,7 @@ impl PickGuard {
         } else {
             self.expect_no_response();
             if !is_long_poll {
-                self.stats().response_times().failed(waited_us);
+                self.stats().response_times().failed(waited_us, now_us);
             }
         }
     }

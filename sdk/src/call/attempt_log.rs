@@ -19,12 +19,15 @@ use super::reported;
 use super::restart_wait::{WaitError, until_restarted};
 use super::span::CallSpan;
 use super::telemetry;
-use crate::balance::PickGuard;
-use crate::endpoint::{DeferredCall, EndpointKey, Outcome};
+use crate::balance::{PickGuard, PickRequest};
+use crate::endpoint::{Arrival, DeferredCall, EndpointKey, Outcome, QueueTooLong, micros};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
 use crate::retry::{ATTEMPT, may_try_another, repeats_max};
 use crate::route::CallView;
 use crate::snapshot::Member;
+
+/// A pick ends after this many endpoints whose queue is too long. Hardly any other has room then.
+const LONG_QUEUES_MAX: usize = 16;
 
 /// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
 pub(crate) struct AttemptLog<'a> {
@@ -258,8 +261,38 @@ impl<'a> AttemptLog<'a> {
         self.pick()
     }
 
-    /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
+    /// Picks an endpoint that was not tried yet, and has room for the call.
     pub(crate) fn pick(&mut self) -> Option<Box<PickGuard>> {
+        let mut long_queues = 0;
+        while long_queues < LONG_QUEUES_MAX {
+            let mut request = self.plan.pick_request.without(&self.tried);
+            if self.may_be_in_dead_zone() {
+                request = request.prefer_other_zone();
+            }
+            // The error is not needed: `take_error` describes why no endpoint was available.
+            let Ok(mut picked) = self.target.balancer.pick(&request) else {
+                break;
+            };
+
+            let Err(cause) = self.check_limits(&mut picked, &request) else {
+                return Some(Box::new(picked));
+            };
+            long_queues += usize::from(cause.is::<QueueTooLong>());
+
+            let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause);
+            attempt.begun = self.plan.begun.elapsed();
+            self.record(picked.key(), attempt);
+            picked.release();
+        }
+
+        // The target may have lost its last endpoint since the rules chose it, or have no capacity.
+        let is_first_pick = self.begun == 0 && (self.failed.is_empty() || long_queues > 0);
+        is_first_pick.then(|| self.pick_in_next_target()).flatten()
+    }
+
+    /// Fails if the picked endpoint is above its maximum of calls in flight, or its queue is too
+    /// long for a request.
+    fn check_limits(&self, picked: &mut PickGuard, request: &PickRequest<'_>) -> Result<(), Cause> {
         let breaker = self.target.breaker;
         let (max, unit) = if self.is_for_connection {
             (
@@ -270,29 +303,21 @@ impl<'a> AttemptLog<'a> {
             (breaker.requests_max, "requests in flight")
         };
 
-        loop {
-            // The error is not needed: `take_error` describes why no endpoint was available.
-            let mut request = self.plan.pick_request.without(&self.tried);
-            if self.may_be_in_dead_zone() {
-                request = request.prefer_other_zone();
-            }
-            let Ok(picked) = self.target.balancer.pick(&request) else {
-                // The target may have lost its last endpoint since the rules chose it.
-                let is_first_pick = self.begun == 0 && self.failed.is_empty();
-                return is_first_pick.then(|| self.pick_in_next_target()).flatten();
-            };
-
-            // The count includes this pick.
-            if picked.stats().in_flight() <= u64::from(max) {
-                return Some(Box::new(picked));
-            }
-
-            let cause = format!("limit of {max} {unit} to the endpoint reached");
-            let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
-            attempt.begun = self.plan.begun.elapsed();
-            self.record(picked.key(), attempt);
-            picked.release();
+        // The count includes this pick.
+        if picked.stats().in_flight() > u64::from(max) {
+            return Err(format!("limit of {max} {unit} to the endpoint reached").into());
         }
+
+        if let Some(expected) = self.plan.expected {
+            let deadline = self.plan.limits.deadline;
+            picked.join_queue(request, |in_flight| Arrival {
+                in_flight,
+                time_left_us: deadline.and_then(Deadline::left).map_or(0, micros),
+                is_long: expected.is_long(),
+                client: self.plan.record.client,
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns whether the last attempt could not connect, and was the second such one or the last but
@@ -643,7 +668,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::balance::{BalancerSettings, PickRequest};
+    use crate::balance::BalancerSettings;
     use crate::call::destination::Destination;
     use crate::call::plan::Subject;
     use crate::call::resolved_rules::ResolvedRules;

@@ -290,6 +290,12 @@ impl EjectionState {
         self.recent.latest(excluded)
     }
 
+    /// Reports whether an endpoint has had clearly more calls than the other eligible ones.
+    pub(super) fn is_popular(&self, key: u32) -> bool {
+        let peers = self.eligible.load(Relaxed).saturating_sub(1);
+        self.recent.is_popular(key, peers)
+    }
+
     /// Compares an endpoint with the other eligible ones.
     pub(super) fn compare_with_peers(&self, candidate: OutlierCandidate) -> PeerComparison {
         let peers = self.eligible.load(Relaxed).saturating_sub(1);

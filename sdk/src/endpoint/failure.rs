@@ -99,8 +99,14 @@ pub(crate) enum Class {
 
 impl Failure {
     /// Reports whether the caller stopped waiting, as it does at an overloaded endpoint.
-    pub(super) fn is_unanswered(self) -> bool {
+    pub(crate) fn is_unanswered(self) -> bool {
         matches!(self, Self::Timeout | Self::Cancelled)
+    }
+
+    /// Reports whether this may be the right response, as a 404 may. Its time is then the latency
+    /// of the endpoint.
+    pub(crate) fn is_response(self) -> bool {
+        self.class().is_some_and(|class| class < Class::Silent)
     }
 
     /// Returns its class; none for a refusal by Callboard itself, which says nothing about an

@@ -39,6 +39,8 @@ const LARGE_LOSS: f32 = 0.5;
 const SMALL_LOSS: f32 = 0.125;
 /// This many calls of one class in a row mark an endpoint as broken.
 const BROKEN: u32 = 3;
+/// An endpoint is popular with more than this many times the calls of its peers.
+const POPULAR_MIN: f32 = 1.5;
 /// The number of values of [`Entry::bucket`].
 const BUCKETS: usize = 256;
 
@@ -153,6 +155,14 @@ impl RecentCalls {
         LatestCalls {
             failed: failed.count() as u32,
         }
+    }
+
+    /// Reports whether the endpoint with this key has had clearly more calls than its peers on
+    /// average, of which there are `peers`.
+    pub(super) fn is_popular(&self, key: u32, peers: u32) -> bool {
+        let all = self.newest_first().count();
+        let own = self.newest_first().filter(|it| it.is_of(key)).count();
+        own as f32 * peers as f32 > POPULAR_MIN * (all - own) as f32
     }
 
     /// Compares an endpoint with its peers, of which there are `peers`. An outlier needs at least

@@ -20,6 +20,11 @@ const ONE_RESPONSE: u64 = 1 << SUM_BITS;
 /// The unit of a logarithm: this many steps double a time.
 const STEPS_PER_DOUBLING: f32 = 32.0;
 
+/// A call that takes this many times the usual time may have met a stall.
+const STALL_FACTOR: u32 = 6;
+/// A silence outlasts a lost call by as long as that had waited, but at most by this.
+const SILENCE_AFTER_LOSS_MAX_US: u64 = 2_000_000;
+
 /// The recent response times of one endpoint. 0 means unknown.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTimes {
@@ -33,6 +38,10 @@ pub(crate) struct ResponseTimes {
     called_at_us: AtomicU64,
     /// The start of the first call since the last response.
     silent_since_us: AtomicU64,
+    /// If that call was lost, when the silence is presumed to be over.
+    silent_until_us: AtomicU64,
+    /// When the last call ended that took [`STALL_FACTOR`] times as long as usual.
+    stall_ended_us: AtomicU64,
     /// The number of good responses and the sum of the logarithms of their times, from which a
     /// geometric mean follows. They share a word so that one addition updates both. It wraps.
     totals: AtomicU64,
@@ -43,18 +52,21 @@ impl ResponseTimes {
     #[inline]
     pub(crate) fn begin(&self, now_us: u64) {
         self.called_at_us.store(now_us, Relaxed);
-        if self.silent_since_us.load(Relaxed) == 0 {
+        if self.silent_since(now_us).is_none() {
+            self.silent_until_us.store(0, Relaxed);
             self.silent_since_us.store(now_us, Relaxed);
         }
     }
 
     /// Records a successful response.
     #[inline]
-    pub(crate) fn answered(&self, took_us: u32) {
+    pub(crate) fn answered(&self, took_us: u32, now_us: u64) {
         // 0 would mean unknown.
         let took_us = took_us.max(1);
         self.end_silence();
-        self.add_sample(took_us);
+        if !self.repeats_stall(took_us, now_us) {
+            self.add_sample(took_us);
+        }
         self.add_to_totals(took_us);
     }
 
@@ -95,11 +107,22 @@ impl ResponseTimes {
         }
     }
 
+    /// Records that the call which began at `begun_us` was given up. If nothing has come back
+    /// meanwhile, the endpoint most likely stands still for some time yet.
+    pub(crate) fn lost(&self, begun_us: u64, now_us: u64) {
+        if self.silent_since_us.load(Relaxed) == begun_us {
+            let lasts_us = now_us
+                .saturating_sub(begun_us)
+                .min(SILENCE_AFTER_LOSS_MAX_US);
+            self.silent_until_us.store(now_us + lasts_us, Relaxed);
+        }
+    }
+
     /// Records a call without a good response. A response would have taken at least `took_us`, so
     /// this can only make the endpoint look slower.
-    pub(crate) fn failed(&self, took_us: u32) {
+    pub(crate) fn failed(&self, took_us: u32, now_us: u64) {
         let mean_us = self.mean_us.load(Relaxed);
-        if took_us <= mean_us {
+        if took_us <= mean_us || self.repeats_stall(took_us, now_us) {
             return;
         }
 
@@ -148,17 +171,40 @@ impl ResponseTimes {
         now_us.saturating_sub(self.called_at_us.load(Relaxed))
     }
 
+    /// Reports whether a very slow call has waited together with one that is already recorded. One
+    /// stall holds up all calls in flight, and must not make the endpoint look slow after its end.
+    #[inline]
+    fn repeats_stall(&self, took_us: u32, now_us: u64) -> bool {
+        let usual_us = self.usual();
+        if usual_us == 0 || took_us / STALL_FACTOR < usual_us {
+            return false;
+        }
+
+        let begun_us = now_us.saturating_sub(took_us.into());
+        let is_repeat = begun_us < self.stall_ended_us.load(Relaxed);
+        if !is_repeat {
+            self.stall_ended_us.store(now_us, Relaxed);
+        }
+        is_repeat
+    }
+
     fn shorter_of_last_two(&self) -> u32 {
         let last_us = self.last_us.load(Relaxed);
         last_us.min(self.before_last_us.load(Relaxed))
     }
 
     /// Returns how long a call has been waiting without any response from the endpoint.
-    fn silence(&self, now_us: u64) -> u32 {
-        match self.silent_since_us.load(Relaxed) {
-            0 => 0,
-            since_us => u32::try_from(now_us.saturating_sub(since_us)).unwrap_or(u32::MAX),
-        }
+    pub(crate) fn silence(&self, now_us: u64) -> u32 {
+        self.silent_since(now_us).map_or(0, |since_us| {
+            u32::try_from(now_us.saturating_sub(since_us)).unwrap_or(u32::MAX)
+        })
+    }
+
+    #[inline]
+    fn silent_since(&self, now_us: u64) -> Option<u64> {
+        let since_us = self.silent_since_us.load(Relaxed);
+        let is_over = (1..=now_us).contains(&self.silent_until_us.load(Relaxed));
+        (since_us != 0 && !is_over).then_some(since_us)
     }
 
     /// Updates the latency estimates by which the default policy compares endpoints, with the time
@@ -233,8 +279,10 @@ mod tests {
 
     fn after(samples: &[u32]) -> ResponseTimes {
         let times = ResponseTimes::default();
+        let mut now_us = 0;
         for took in samples {
-            times.answered(*took);
+            now_us += u64::from(*took);
+            times.answered(*took, now_us);
         }
         times
     }
@@ -243,8 +291,8 @@ mod tests {
     fn the_typical_time_covers_only_the_responses_since_it_was_read() {
         let times = ResponseTimes::default();
         let mut seen = 0;
-        times.answered(1024);
-        times.answered(16_384);
+        times.answered(1024, 100_000);
+        times.answered(16_384, 100_000);
         assert_eq!(
             (
                 times.typical_since(&mut seen),
@@ -252,7 +300,7 @@ mod tests {
             ),
             (Some(4096), None)
         );
-        times.answered(512);
+        times.answered(512, 100_000);
         assert_eq!(times.typical_since(&mut seen), Some(512));
     }
 
@@ -281,7 +329,7 @@ mod tests {
             1_000,
             "the first call is still waiting"
         );
-        times.answered(10);
+        times.answered(10, 100_000);
         assert_eq!(times.at_least(2_000), 10);
     }
 
@@ -292,7 +340,7 @@ mod tests {
         ) {
             let times = after(&samples);
             let before = (times.at_least(1), times.expected(1));
-            times.failed(took);
+            times.failed(took, 1_000_000);
             prop_assert!(times.at_least(1) >= before.0 && times.expected(1) >= before.1);
         }
     }

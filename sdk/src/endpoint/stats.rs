@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use http::HeaderValue;
 
+use super::backlog::Backlog;
 use super::call_log::{CallRecord, DeferredCall, EndedCall, OpenConnection, PendingCall};
 use super::failure::{Class, Failure};
 use super::history::History;
@@ -91,6 +92,7 @@ pub struct EndpointStats {
     outlier: OutlierState,
     history: Mutex<History>,
     response_times: ResponseTimes,
+    pub(crate) backlog: Backlog,
     pub(crate) streams: Streams,
     /// Whether the registry last said that it gets no sign of life. That outlasts a removal.
     is_unresponsive: AtomicBool,
@@ -145,6 +147,7 @@ impl EndpointStats {
             outlier: OutlierState::default(),
             history: Mutex::default(),
             response_times: ResponseTimes::default(),
+            backlog: Backlog::default(),
             streams: Streams::default(),
             is_unresponsive: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
@@ -300,14 +303,14 @@ impl EndpointStats {
     /// Records the time to a good response.
     #[inline]
     pub(crate) fn time_success(&self, took_us: u32, now_us: u64) {
-        self.response_times.answered(took_us);
+        self.response_times.answered(took_us, now_us);
         self.shared().recent().answered(took_us);
         self.latency().observe(took_us as f32, now_us / 1000);
     }
 
     /// Records the time that a call waited in vain: a lower bound of the latency.
     pub(crate) fn time_failure(&self, took_us: u32, now_us: u64) {
-        self.response_times.failed(took_us);
+        self.response_times.failed(took_us, now_us);
 
         // Failing is fast. It must not make the endpoint look faster than before or than its peers.
         let endpoint_us = self.latency().average();

@@ -36,6 +36,9 @@ const CALLS_MIN: u64 = 8;
 const HALF_LIFE_US: f32 = 7_500_000.0;
 /// The same while the endpoint's mean does not confirm that it is slower.
 const QUEUE_HALF_LIFE_US: f32 = 1_000_000.0;
+/// An endpoint stands still if a call has waited this many times its usual time, and no response has
+/// arrived meanwhile.
+const STANDSTILL_MIN: f32 = 1.25;
 /// An endpoint counts as equally busy up to this factor times a peer's calls in flight, plus one.
 const BUSIER_MIN: f32 = 1.5;
 
@@ -122,8 +125,8 @@ impl Picker for AdaptiveRotation {
 /// 1. A slow endpoint loses to the quickest peer by chance. It always keeps its turn at up to twice
 ///    the [baseline](latency_baseline_us), in 9 % of the picks at three times, and in 1.6 % at four
 ///    times. So it still gets a few calls, which show when it has recovered.
-/// 2. Otherwise it loses to the first peer that has clearly fewer calls in flight per weight, and
-///    [may relieve](may_relieve) it.
+/// 2. Otherwise it loses to the first peer that [may relieve](may_relieve) it, and has clearly fewer
+///    calls in flight per weight, or responds while the endpoint [stands still](stands_still).
 ///
 /// `peers` is a sample of the other endpoints, sorted by expected response time. `draw` is a random
 /// number from 0 to 1.
@@ -146,6 +149,7 @@ fn better_peer(
         }
     }
 
+    let is_standing = stands_still(stats, now_us);
     // `may_relieve` excludes a peer that is idle for a bad reason, such as failing fast.
     for peer in peers {
         let Some(peer_stats) = set.stats(peer.position) else {
@@ -159,11 +163,21 @@ fn better_peer(
             position: peer.position,
             calls: request.load_at(peer_stats),
         };
-        if is_busier(set, load, peer_load, BUSIER_MIN) && may_relieve(peer_stats, stats, now_us) {
+        let is_worse = is_busier(set, load, peer_load, BUSIER_MIN)
+            || (is_standing && peer_load.calls <= load.calls && !stands_still(peer_stats, now_us));
+        if is_worse && may_relieve(peer_stats, stats, now_us) {
             return Some(peer.position);
         }
     }
     None
+}
+
+/// Reports whether nothing has come back from an endpoint for clearly longer than it usually takes.
+#[inline]
+fn stands_still(stats: &EndpointStats, now_us: u64) -> bool {
+    let times = stats.response_times();
+    let usual_us = times.usual() as f32;
+    usual_us > 0.0 && times.silence(now_us) as f32 > STANDSTILL_MIN * usual_us + LATENCY_NOISE_US
 }
 
 /// Returns the chance that an endpoint keeps a call which would take `baseline_us` elsewhere. It is 1

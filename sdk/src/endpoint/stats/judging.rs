@@ -123,8 +123,8 @@ impl EndpointStats {
     ///
     /// 1. The connection was refused: the endpoint is ejected.
     /// 2. The same hash key or client has failed before while others succeed: that one is at fault.
-    /// 3. The call timed out or was cancelled while the whole service is overloaded: it counts as a
-    ///    failure, but the endpoint is not penalized.
+    /// 3. The call timed out or was cancelled while the whole service is overloaded, or in the
+    ///    queue of a popular key: it counts as a failure, but the endpoint is not penalized.
     /// 4. Otherwise the endpoint is compared with the others of its service.
     ///
     /// Returns whether the call counts as a failure of the endpoint in its statistics.
@@ -155,6 +155,15 @@ impl EndpointStats {
                 service.note_unanswered(now_ms);
             }
             if service.is_overloaded() {
+                return true;
+            }
+
+            // An ejection would move a popular key, and so overload the next endpoint. The limit of
+            // the backlog moves only the calls that are too many.
+            if call.has_hash_key
+                && self.backlog.explains_loss(label.record.took_us)
+                && service.is_popular(self.key.0)
+            {
                 return true;
             }
         }

@@ -6,6 +6,7 @@
 
 mod fleet;
 mod incidents;
+mod overload;
 mod queues;
 mod stalls;
 mod storms;
