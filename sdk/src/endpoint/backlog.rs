@@ -23,8 +23,14 @@ const UNANSWERED_MIN: u32 = 3;
 /// They must spread over this share of the patience. A caller that cancels many calls at once
 /// says nothing about the endpoint.
 const SPREAD_MIN: f32 = 0.125;
+/// The patience must be this many times the endpoint's best mean time. Otherwise calls are lost
+/// because their callers give up early, and not in a queue.
+const PATIENCE_MIN: u32 = 2;
 /// What each response adds to the limit, which so grows by this share in a round trip.
 const GROWTH: f32 = 0.04;
+/// A call that nearly reached the limit adds a whole call, while the mean time is below this share
+/// of the patience. Then there is hardly a queue.
+const QUICK_SHARE: f32 = 0.45;
 /// The factor of the limit when calls that were within it are lost.
 const BACKOFF: f32 = 0.6;
 /// The longest time between two calls that pass in spite of the limit, and so notice a recovery.
@@ -42,6 +48,8 @@ const ONE_CALL: u32 = 256;
 pub(crate) struct Backlog {
     /// The mean time of a response. Threads may overwrite each other's samples.
     took_us: AtomicU32,
+    /// The lowest value of that mean.
+    best_us: AtomicU32,
     /// The mean of the calls in flight when the answered calls began.
     in_flight: AtomicU32,
     /// Whether `trouble` has a value. Other calls take no lock.
@@ -105,18 +113,21 @@ impl Backlog {
     pub(crate) fn answered(&self, took_us: u32, in_flight: u32) {
         let mean_us = moving_mean(self.took_us.load(Relaxed), took_us.max(1));
         self.took_us.store(mean_us, Relaxed);
+        if !(1..=mean_us).contains(&self.best_us.load(Relaxed)) {
+            self.best_us.store(mean_us, Relaxed);
+        }
         let sample = in_flight.max(1).saturating_mul(ONE_CALL);
         let mean = moving_mean(self.in_flight.load(Relaxed), sample);
         self.in_flight.store(mean, Relaxed);
 
         if self.is_in_trouble.load(Relaxed) {
-            self.relieve();
+            self.relieve(mean_us, in_flight);
         }
     }
 
     /// Raises the limit after a response.
     #[cold]
-    fn relieve(&self) {
+    fn relieve(&self, mean_us: u32, in_flight: u32) {
         let mut state = self.lock();
         let Some(trouble) = state.as_mut() else {
             return;
@@ -125,7 +136,11 @@ impl Backlog {
             return self.end_trouble(&mut state);
         };
 
-        limit.calls = (limit.calls + GROWTH).max(self.calls_served_in(limit.patience_us));
+        let is_too_low = in_flight as f32 + 1.0 > limit.calls
+            && (mean_us as f32) < QUICK_SHARE * limit.patience_us as f32;
+        let growth = if is_too_low { 1.0 } else { GROWTH };
+        limit.calls = (limit.calls + growth).max(self.calls_served_in(limit.patience_us));
+
         // The abandoned calls were ahead of this one.
         trouble.unanswered = 0;
         trouble.abandoned = 0.0;
@@ -135,7 +150,8 @@ impl Backlog {
     #[cold]
     pub(crate) fn lost(&self, client: Option<ClientId>, waited_us: u32, now_us: u64) {
         // Without a response so far, the speed of the endpoint is unknown.
-        if self.took_us.load(Relaxed) == 0 {
+        let best_us = self.best_us.load(Relaxed);
+        if best_us == 0 || waited_us / PATIENCE_MIN < best_us {
             return;
         }
 
@@ -157,6 +173,11 @@ impl Backlog {
         let shows_queue = trouble.unanswered >= UNANSWERED_MIN
             && spread_us as f32 >= SPREAD_MIN * waited_us as f32;
         if !shows_queue {
+            // A limit that has grown too far loses single calls first.
+            if let Some(limit) = &mut trouble.limit {
+                let served = self.calls_served_in(limit.patience_us);
+                limit.calls = limit.calls.min(served).max(1.0);
+            }
             return;
         }
 
@@ -295,7 +316,7 @@ mod tests {
     /// Returns an endpoint that serves 20 calls a second, and has lost a call of each client.
     fn after_losses(clients: &[u8]) -> Backlog {
         let backlog = Backlog::default();
-        backlog.answered(PATIENCE_US, 10);
+        backlog.answered(PATIENCE_US / 10, 1);
         for (nth, number) in (0..).zip(clients).rev() {
             backlog.lost(client(*number), PATIENCE_US, SECOND - nth * 50_000);
         }
