@@ -16,7 +16,9 @@ use crate::endpoint::LONG_CALL_US;
 const KEPT: usize = 24;
 const NEAREST: usize = 16;
 /// Number of loads whose last estimate is kept.
-const ESTIMATES_KEPT: usize = 16;
+const ESTIMATES_KEPT: usize = 64;
+/// How long it is kept. A busy server meets the same load again only after a few milliseconds.
+const ESTIMATE_PERIOD_MS: u64 = 8;
 /// Maximum age of a sample in units of 64 ms: half a minute.
 const AGE_MAX: u64 = 469;
 
@@ -36,7 +38,7 @@ pub(crate) struct Samples {
     next: AtomicU32,
     /// Duration in microseconds (32 bits), time (18), load (14). 0: empty.
     samples: [AtomicU64; KEPT],
-    /// The last estimates by their load, packed as the samples but with the time in milliseconds.
+    /// The last estimates by their load, packed as the samples but with their period as the time.
     estimates: [AtomicU64; ESTIMATES_KEPT],
 }
 
@@ -111,12 +113,13 @@ impl Samples {
         quick * 4 < all && long * 4 >= open.min(KEPT as u32)
     }
 
-    /// As [`Self::estimate`], but repeats an estimate for the same load within its millisecond. An
+    /// As [`Self::estimate`], but repeats an estimate for the same load within its period. An
     /// estimate costs a busy server more than any other step of a request.
     pub(crate) fn recent_estimate(&self, load: u32, now_ms: u64) -> u32 {
         let load = load.clamp(1, LOAD_MAX);
         let slot = &self.estimates[load as usize % ESTIMATES_KEPT];
-        let time_and_load = ((now_ms & TIME_MASK) << LOAD_BITS) | u64::from(load);
+        let period = now_ms / ESTIMATE_PERIOD_MS;
+        let time_and_load = ((period & TIME_MASK) << LOAD_BITS) | u64::from(load);
 
         // The first sample takes effect at once.
         let last = slot.load(Relaxed);
@@ -206,7 +209,7 @@ mod tests {
         assert_eq!(samples.recent_estimate(1, 7), 100);
         assert_eq!(samples.recent_estimate(2, 7), 200);
         assert_eq!(samples.recent_estimate(1, 8), 200);
-        assert_eq!(samples.recent_estimate(17, 8), samples.estimate(17, 8));
+        assert_eq!(samples.recent_estimate(65, 8), samples.estimate(65, 8));
     }
 
     #[test]

@@ -14,7 +14,8 @@ const SCAN_MAX: usize = 12;
 /// the body.
 #[must_use]
 pub fn is_grpc(headers: &HeaderMap) -> bool {
-    let Some(content_type) = find_header(headers, &CONTENT_TYPE) else {
+    // Most responses have this header, so a scan would only precede the lookup.
+    let Some(content_type) = headers.get(CONTENT_TYPE) else {
         return false;
     };
     let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");

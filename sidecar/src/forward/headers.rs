@@ -111,12 +111,20 @@ pub(crate) fn unsupported_coding(headers: &HeaderMap) -> Option<String> {
     if !has_header(headers, &TRANSFER_ENCODING) {
         return None;
     }
-    let values = headers.get_all(TRANSFER_ENCODING).iter();
-    let codings = values
-        .map(|value| String::from_utf8_lossy(value.as_bytes()))
-        .collect::<Vec<_>>()
-        .join(", ");
-    (!codings.trim().eq_ignore_ascii_case("chunked")).then_some(codings)
+    let lines = headers.get_all(TRANSFER_ENCODING);
+    let is_chunked = |line: &HeaderValue| {
+        line.as_bytes()
+            .trim_ascii()
+            .eq_ignore_ascii_case(b"chunked")
+    };
+    if lines.iter().map(is_chunked).eq([true]) {
+        return None;
+    }
+
+    let texts = lines
+        .iter()
+        .map(|line| String::from_utf8_lossy(line.as_bytes()));
+    Some(texts.collect::<Vec<_>>().join(", "))
 }
 
 /// Joins the cookies of an HTTP/2 request, because HTTP/1.1 has one header for them (RFC 9113

@@ -6,6 +6,7 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -133,7 +134,8 @@ pub(crate) async fn forward(
     let hash = upstream.shared.hash_of(&request, client.address);
     let started = Instant::now();
     let on_attempt = |instance: &Arc<Member>| report.record_attempt(instance);
-    let result = service.send_observed(*request, hash, &on_attempt).await;
+    // Pinned, because awaiting the future itself would copy its kilobytes.
+    let result = pin!(service.send_observed(*request, hash, &on_attempt)).await;
     // The call has its final result, so drop any 1xx response that still arrives.
     client.state.interim.end();
 

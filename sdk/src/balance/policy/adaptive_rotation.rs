@@ -78,6 +78,10 @@ impl Picker for AdaptiveRotation {
         request: &PickRequest<'_>,
         context: &mut PickContext<'_>,
     ) -> Option<usize> {
+        // A single endpoint, such as the application behind an inbound port, has no peers.
+        if set.len() == 1 {
+            return self.0.pick(set, request, context);
+        }
         let now_us = set.snapshot().ejections().clock().micros();
 
         let mut better = None;
