@@ -79,6 +79,7 @@ impl ResponseClassifier {
         let is_grpc = self == ResponseClassifier::Grpc || is_grpc(headers);
         if let Some(failure) = head_failure(status, headers, is_grpc) {
             // An endpoint that sheds load has failed, whichever status it gives.
+            picked.label.is_shed = undelivered == Some(Undelivered::Overloaded);
             if undelivered.is_some() && failure.class() != Some(Class::Failed) {
                 picked.record(Outcome::Failed);
             } else {

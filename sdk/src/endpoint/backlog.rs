@@ -14,7 +14,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::clients::ClientId;
 use super::response_times::moving_mean;
-use super::streams::LONG_CALL_US;
 
 /// The share of the callers' patience that a call should need under the limit.
 const SHARE_OF_PATIENCE: f32 = 0.6;
@@ -28,13 +27,16 @@ const SPREAD_MIN: f32 = 0.125;
 const PATIENCE_MIN: u32 = 2;
 /// What each response adds to the limit, which so grows by this share in a round trip.
 const GROWTH: f32 = 0.04;
-/// A call that nearly reached the limit adds a whole call, while the mean time is below this share
-/// of the patience. Then there is hardly a queue.
+/// While the mean time is below this share of the patience, there is hardly a queue. A call that
+/// nearly reached the limit then adds a whole call to it.
 const QUICK_SHARE: f32 = 0.45;
 /// The factor of the limit when calls that were within it are lost.
 const BACKOFF: f32 = 0.6;
-/// The longest time between two calls that pass in spite of the limit, and so notice a recovery.
-const PROBE_INTERVAL_MAX_US: u32 = 1_000_000;
+/// A call passes in spite of the limit after this time without one, and so notices a recovery.
+const PROBE_INTERVAL_US: u32 = 1_000_000;
+/// Probes must not fill the queue of a slow endpoint. So they are also this many of its best
+/// response times apart, unless that is more than half the patience.
+const PROBE_INTERVAL_CALLS: u32 = 10;
 /// A limit ends when it has not stopped a call for this many times the patience.
 const UNUSED_PATIENCES: u64 = 4;
 /// While the lost calls came from at most this many clients of a proxy, the limit holds only for
@@ -136,8 +138,7 @@ impl Backlog {
             return self.end_trouble(&mut state);
         };
 
-        let is_too_low = in_flight as f32 + 1.0 > limit.calls
-            && (mean_us as f32) < QUICK_SHARE * limit.patience_us as f32;
+        let is_too_low = in_flight as f32 + 1.0 > limit.calls && limit.is_quick(mean_us);
         let growth = if is_too_low { 1.0 } else { GROWTH };
         limit.calls = (limit.calls + growth).max(self.calls_served_in(limit.patience_us));
 
@@ -229,14 +230,19 @@ impl Backlog {
             return Ok(());
         }
 
-        // The caller of a long call evidently waits longer than those whose calls were lost.
-        let waits_longer = call.is_long && limit.patience_us <= LONG_CALL_US + LONG_CALL_US / 2;
-        if waits_longer || !is_concerned {
+        // A long call competes with streams too, which are in no queue. So their number stops it
+        // only while the responses show a queue.
+        let is_quick = trouble.unanswered == 0 && limit.is_quick(self.took_us.load(Relaxed));
+        if (call.is_long && is_quick) || !is_concerned {
             return Ok(());
         }
 
         let more_patience = (call.time_left_us as f32 / limit.patience_us as f32).max(1.0);
-        let probe_interval_us = (limit.patience_us / 2).min(PROBE_INTERVAL_MAX_US);
+        let calls_us = self
+            .best_us
+            .load(Relaxed)
+            .saturating_mul(PROBE_INTERVAL_CALLS);
+        let probe_interval_us = PROBE_INTERVAL_US.max(calls_us).min(limit.patience_us / 2);
         let is_probe = call.in_flight <= 1
             || now_us.saturating_sub(limit.passed_at_us) >= probe_interval_us.into();
         if queued <= limit.calls * more_patience || is_probe {
@@ -280,6 +286,12 @@ impl Backlog {
     fn end_trouble(&self, state: &mut Option<Box<Trouble>>) {
         *state = None;
         self.is_in_trouble.store(false, Relaxed);
+    }
+}
+
+impl Limit {
+    fn is_quick(&self, mean_us: u32) -> bool {
+        (mean_us as f32) < QUICK_SHARE * self.patience_us as f32
     }
 }
 
@@ -351,11 +363,19 @@ mod tests {
         };
         assert!(backlog.admit(with_deadline(SECOND / 2), SECOND).is_err());
         assert!(backlog.admit(with_deadline(SECOND * 5), SECOND).is_ok());
+    }
 
+    #[test]
+    fn open_streams_stop_no_further_one_once_the_queue_is_gone() {
+        let backlog = after_losses(&[1, 1, 1]);
         let subscription = Arrival {
+            in_flight: 1000,
             is_long: true,
             ..arrival(1)
         };
+        assert!(backlog.admit(subscription, SECOND).is_err());
+
+        backlog.answered(PATIENCE_US / 10, 1);
         assert!(backlog.admit(subscription, SECOND).is_ok());
     }
 

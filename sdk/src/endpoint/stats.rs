@@ -80,6 +80,8 @@ impl Outcome {
 pub(crate) struct CallLabel {
     /// The hash by which the endpoint was picked.
     pub(crate) key: Option<u64>,
+    /// Whether the server has refused the call because it has too many.
+    pub(crate) is_shed: bool,
     pub(crate) record: CallRecord,
 }
 

@@ -123,7 +123,7 @@ impl EndpointStats {
     ///
     /// 1. The connection was refused: the endpoint is ejected.
     /// 2. The same hash key or client has failed before while others succeed: that one is at fault.
-    /// 3. The call timed out or was cancelled while the whole service is overloaded, or in the
+    /// 3. The call timed out or was cancelled while the whole service is overloaded, or has met the
     ///    queue of a popular key: it counts as a failure, but the endpoint is not penalized.
     /// 4. Otherwise the endpoint is compared with the others of its service.
     ///
@@ -157,16 +157,16 @@ impl EndpointStats {
             if service.is_overloaded() {
                 return true;
             }
-
-            // An ejection would move a popular key, and so overload the next endpoint. The limit of
-            // the backlog moves only the calls that are too many.
-            if call.has_hash_key
-                && self.backlog.explains_loss(label.record.took_us)
-                && service.is_popular(self.key.0)
-            {
-                return true;
-            }
         }
+
+        // An ejection would move a popular key, and so overload the next endpoint. Limits move only
+        // the calls that are too many.
+        let has_met_queue = label.is_shed
+            || (call.is_unanswered && self.backlog.explains_loss(label.record.took_us));
+        if call.has_hash_key && has_met_queue && service.is_popular(self.key.0) {
+            return true;
+        }
+
         // A proxy for TCP sees a stall as connections without data.
         if class == Class::Silent {
             service.recent().detect_stall(class);

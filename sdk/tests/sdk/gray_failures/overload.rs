@@ -28,6 +28,7 @@ struct Shape {
     variation: fn() -> f64,
     patience: Duration,
     callers: usize,
+    routes: usize,
 }
 
 impl Shape {
@@ -92,8 +93,9 @@ impl Site {
             let caller = self.callers[fastrand::usize(..self.callers.len())].clone();
             let hash = key().map(|key| callboard::balance::hash::key(&key.to_le_bytes()));
             let patience = self.shape.patience;
+            let path = ["/users", "/orders", "/search"][fastrand::usize(..self.shape.routes)];
             self.calls.spawn(async move {
-                let request = http::Request::new(String::new());
+                let request = http::Request::get(path).body(String::new()).unwrap();
                 match timeout(patience, caller.send_hashed(request, hash)).await {
                     Ok(Ok(_)) => End::Served,
                     Ok(Err(error)) if error.reason == Reason::Overloaded => End::Refused,
@@ -104,8 +106,9 @@ impl Site {
         }
     }
 
-    /// Calls at a multiple of the capacity.
-    async fn load(&mut self, load: f64, seconds: f64) {
+    /// Calls at a multiple of the capacity, for a multiple of the callers' patience.
+    async fn load(&mut self, load: f64, patiences: f64) {
+        let seconds = patiences * self.shape.patience.as_secs_f64();
         self.call(load * self.shape.capacity(), seconds, || None)
             .await;
     }
@@ -171,11 +174,13 @@ const SLOW: Shape = Shape {
     variation: steady,
     patience: Duration::from_secs(1),
     callers: 1,
+    routes: 1,
 };
 
 /// Draws a shape whose callers wait for 5 to 12 times the time of a call.
 fn any_shape() -> Shape {
-    let work = Duration::from_millis(fastrand::u64(40..=80));
+    // Calls of more than a second count as long ones, which takes other paths.
+    let work = Duration::from_millis(fastrand::u64(40..=80) * [1, 4, 12][fastrand::usize(..3)]);
     Shape {
         instances: fastrand::usize(1..=4),
         workers: fastrand::usize(2..=3),
@@ -183,6 +188,7 @@ fn any_shape() -> Shape {
         variation: [steady, exponential][fastrand::usize(..2)],
         patience: work * fastrand::u32(5..=12),
         callers: fastrand::usize(1..=2),
+        routes: fastrand::usize(1..=3),
     }
 }
 
@@ -190,24 +196,29 @@ fn any_shape() -> Shape {
 #[ignore = "slow: cargo verify"]
 fn a_surge_costs_little_more_than_the_calls_beyond_the_capacity() {
     run(|| async {
-        for shape in std::iter::once(SLOW).chain(std::iter::repeat_with(any_shape).take(8)) {
+        let mut all_served = Vec::new();
+        for shape in std::iter::once(SLOW).chain(std::iter::repeat_with(any_shape).take(16)) {
             let peak = 1.5 + fastrand::f64();
             let mut site = Site::start(shape, &Policy::default());
-            site.load(0.5, 2.0).await;
+            site.load(0.5, 4.0).await;
             site.tally().await;
 
-            // Without a limit, nearly every call after the first seconds is lost. `served` is in
-            // seconds of the whole capacity, of which 11 could be used.
-            site.load(peak, 10.0).await;
+            // Without a limit, nearly every call is lost once the queues have filled. `served` is
+            // in patiences at the whole capacity, of which 16 could be used.
+            site.load(peak, 15.0).await;
             site.load(0.5, 2.0).await;
             let surge = site.tally().await;
-            let served = (1.0 - surge.bad() / 100.0) * (10.0 * peak + 1.0);
-            assert!(served >= 0.6 * 11.0, "{shape:?} at {peak:.1}: {surge:.1?}");
+            let served = (1.0 - surge.bad() / 100.0) * (15.0 * peak + 1.0);
+            assert!(served >= 4.0, "{shape:?} at {peak:.1}: {surge:.1?}");
+            all_served.push(served);
 
             site.load(0.3, 5.0).await;
             let after = site.tally().await;
             assert!(after.refused <= 1.0, "{shape:?}: {after:.1?} afterwards");
         }
+
+        let mean = all_served.iter().sum::<f64>() / all_served.len() as f64;
+        assert!(mean >= 11.0, "{all_served:.1?}");
     });
 }
 
