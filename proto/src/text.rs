@@ -27,8 +27,10 @@ pub fn clip(text: &str) -> String {
 }
 
 /// A shared, immutable map with texts as keys; written as an object, never as null.
+///
+/// The entries are a sorted list. Most maps have one or two, and a tree has room for eleven.
 #[derive(Clone)]
-pub struct Map<V>(Option<Arc<BTreeMap<Text, V>>>);
+pub struct Map<V>(Option<Arc<[(Text, V)]>>);
 
 /// Arbitrary key-value metadata of a node or an instance.
 pub type Meta = Map<Text>;
@@ -43,7 +45,9 @@ impl<V> Map<V> {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&V> {
-        self.0.as_deref()?.get(key)
+        let entries = self.entries();
+        let position = entries.binary_search_by(|(other, _)| (**other).cmp(key));
+        position.ok().map(|position| &entries[position].1)
     }
 
     /// Returns whether the map is empty.
@@ -55,12 +59,16 @@ impl<V> Map<V> {
     /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.as_deref().map_or(0, BTreeMap::len)
+        self.entries().len()
     }
 
     /// The entries, by key.
     pub fn iter(&self) -> impl Iterator<Item = (&Text, &V)> {
-        self.0.iter().flat_map(|map| map.iter())
+        self.entries().iter().map(|(key, value)| (key, value))
+    }
+
+    fn entries(&self) -> &[(Text, V)] {
+        self.0.as_deref().unwrap_or_default()
     }
 }
 
@@ -89,7 +97,7 @@ impl<V: fmt::Debug> fmt::Debug for Map<V> {
 
 impl<V> From<BTreeMap<Text, V>> for Map<V> {
     fn from(map: BTreeMap<Text, V>) -> Map<V> {
-        Map((!map.is_empty()).then(|| Arc::new(map)))
+        Map((!map.is_empty()).then(|| map.into_iter().collect()))
     }
 }
 
@@ -106,10 +114,7 @@ impl<K: Into<Text>, V> FromIterator<(K, V)> for Map<V> {
 impl<V: Serialize> Serialize for Map<V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // postcard needs the length in advance; `collect_map` takes it from the size hint.
-        match &self.0 {
-            Some(map) => serializer.collect_map(map.iter()),
-            None => serializer.collect_map(std::iter::empty::<(&str, &V)>()),
-        }
+        serializer.collect_map(self.iter())
     }
 }
 
@@ -165,5 +170,24 @@ impl<'de> Deserialize<'de> for Tags {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Tags, D::Error> {
         let tags: Vec<Text> = null_as_empty(deserializer)?;
         Ok(tags.into_iter().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_map_is_ordered_by_key_and_keeps_the_last_value_of_each() {
+        let map: Map<u8> = [("b", 1), ("a", 2), ("c", 3), ("b", 4)]
+            .into_iter()
+            .collect();
+        let found = ["a", "b", "c", "", "bb"].map(|key| map.get(key).copied());
+        assert_eq!(found, [Some(2), Some(4), Some(3), None, None]);
+
+        let json = serde_json::to_string(&map).unwrap();
+        assert_eq!(json, r#"{"a":2,"b":4,"c":3}"#);
+        assert_eq!(serde_json::from_str::<Map<u8>>(&json).unwrap(), map);
+        assert_eq!(Map::<u8>::new().get("a"), None);
     }
 }
