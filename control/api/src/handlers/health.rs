@@ -223,8 +223,25 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
         });
         entries
     });
-    Ok(query
-        .with_rows(move |registry, access, since, see| for_rows.rows(registry, access, since, see)))
+    let query = query
+        .with_rows(move |registry, access, since, see| for_rows.rows(registry, access, since, see));
+
+    // Which proxies have changed is not tracked, so their rows would be kept in vain.
+    Ok(if connect {
+        query
+    } else {
+        query.ordered_by(instance_key)
+    })
+}
+
+/// Instances are listed by the folded name of their node, and then by id. The name as it is shown
+/// comes last, because a node may leave and return in another case.
+fn instance_key(node_and_id: &[&str]) -> String {
+    let (node, id) = (node_and_id[0], node_and_id[1]);
+    // No name has a control character, so a name comes before those that begin with it.
+    let mut key = [node, id, node].join("\0");
+    key[..node.len()].make_ascii_lowercase();
+    key
 }
 
 /// A check as a caller may see it.

@@ -32,6 +32,9 @@ type ByText<T> = HashMap<Box<str>, T, BuildHasherDefault<XxHash3_64>>;
 #[derive(Default)]
 pub(crate) struct ChangeFeeds {
     feeds: Arc<Mutex<ByText<Weak<Feed>>>>,
+    /// The first lines of streams. They are rarely read again, and so must not take the room of the
+    /// responses to blocking queries.
+    pub(crate) whole_lines: ResponseCache,
 }
 
 impl ChangeFeeds {
@@ -131,7 +134,7 @@ impl Feed {
     /// Unlike [`Self::read_made`], it first brings the feed up to the present state, which
     /// `registry` returns.
     ///
-    /// Whole responses are shared through the bounded cache `answers`. If every feed kept its own,
+    /// Whole responses are shared through the bounded cache `whole_lines`. If every feed kept its own,
     /// they together would hold the catalog once more, as JSON.
     pub(crate) async fn read(
         &self,
@@ -139,7 +142,7 @@ impl Feed {
         registry: impl FnOnce() -> Arc<Registry>,
         query: &Query,
         access: &Access,
-        answers: &ResponseCache,
+        whole_lines: &ResponseCache,
         long_work: &LongWork,
     ) -> (Vec<Bytes>, Position) {
         let mut changes = self.shared.write().await;
@@ -192,7 +195,7 @@ impl Feed {
         let whole = if changes.last.is_some() {
             whole.await
         } else {
-            answers.get(&self.name, age, whole).await
+            whole_lines.get(&self.name, age, |_| whole).await
         };
         (vec![whole.body], changes.end())
     }

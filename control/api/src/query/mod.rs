@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::response::cache::StateVersion;
 use crate::response::reply::{self, Response, encode};
+use crate::response::row_list::RowChanges;
 
 /// Receives the rows of a response, in its order: the identity, a version that changes with the
 /// row, and the encoder, which returns `None` if the row does not match the query.
@@ -59,6 +60,7 @@ pub(crate) struct Query {
     is_large: OfState<bool>,
     wait_topics: OfState<Vec<Topic>>,
     rows: Option<Rows>,
+    row_key: Option<fn(&[&str]) -> String>,
 }
 
 impl Query {
@@ -78,6 +80,7 @@ impl Query {
             is_large: None,
             wait_topics: None,
             rows: None,
+            row_key: None,
         }
     }
 
@@ -156,6 +159,15 @@ impl Query {
     ) -> Query {
         Query {
             rows: Some(Box::new(rows)),
+            ..self
+        }
+    }
+
+    /// Lets a shared response be made from the last one and the rows that have changed since. The
+    /// function returns a key for the identity of a row, and the response is in the order of these.
+    pub(crate) fn ordered_by(self, row_key: fn(&[&str]) -> String) -> Query {
+        Query {
+            row_key: Some(row_key),
             ..self
         }
     }
@@ -247,5 +259,20 @@ impl Query {
         self.rows
             .as_ref()
             .is_some_and(|rows| rows(registry, access, since, see))
+    }
+
+    /// Encodes the rows that [`Self::rows`] visits. `None` if they or their order are not known.
+    pub(crate) fn encoded_rows(
+        &self,
+        registry: &Registry,
+        access: &Access,
+        since: Option<Index>,
+    ) -> Option<RowChanges> {
+        let row_key = self.row_key?;
+        let mut rows = RowChanges::new();
+        let are_known = self.rows(registry, access, since, &mut |identity, _, encode| {
+            rows.insert(row_key(identity), encode());
+        });
+        are_known.then_some(rows)
     }
 }

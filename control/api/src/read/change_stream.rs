@@ -218,9 +218,8 @@ impl Lines {
         // The registry may be replaced while this stream waits for the feed's lock. So the feed
         // gets a function that returns the present one.
         drop(registry);
-        let Api {
-            answers, long_work, ..
-        } = &*self.api;
+        let whole_lines = &self.api.feeds.whole_lines;
+        let long_work = &self.api.long_work;
         let cluster = &self.api.cluster;
         let query = &self.query;
         let registry = || cluster.registry();
@@ -228,7 +227,8 @@ impl Lines {
             Some(made) => made,
             // Boxed, so that a stream that waits has a small state.
             None => {
-                Box::pin(feed.read(position, registry, query, &access, answers, long_work)).await
+                Box::pin(feed.read(position, registry, query, &access, whole_lines, long_work))
+                    .await
             }
         };
         self.feed = Some((feed, position));

@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -15,10 +16,11 @@ use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 
 use crate::response::byte_cache::{ByteCache, byte_cache, store};
+use crate::response::row_list::RowList;
 
 /// The maximum number of queries in each cache.
 const QUERIES_MAX: usize = 4096;
-/// The maximum size of all responses, in bytes.
+/// The maximum size of all responses, in bytes, besides the room for the catalog.
 const BYTES_MAX: usize = 64 << 20;
 
 /// The cache.
@@ -47,6 +49,8 @@ struct Entry {
     /// Held while a response is encoded, so that it is encoded once. The other readers wait for it
     /// without occupying a thread.
     encoding: tokio::sync::Mutex<()>,
+    /// Whether a response was encoded since the last [`ResponseCache::free_unchanged`].
+    has_changed: AtomicBool,
 }
 
 impl Entry {
@@ -54,6 +58,14 @@ impl Entry {
         let latest = self.latest.lock();
         let (at, answer) = latest.as_ref()?;
         (*at == age).then(|| answer.clone())
+    }
+
+    /// The response with its index, if only ordinary writes lead from it to `age`.
+    fn before(&self, age: StateVersion) -> Option<(Index, SharedResponse)> {
+        let latest = self.latest.lock();
+        let (at, answer) = latest.as_ref()?;
+        let is_earlier = at.restore_generation == age.restore_generation && at.index < age.index;
+        is_earlier.then(|| (at.index, answer.clone()))
     }
 }
 
@@ -73,6 +85,8 @@ pub(crate) struct Sharing {
     pub(crate) grounds: Grounds,
     /// Set by the first blocked reader that needs it.
     pub(crate) body_hash: OnceLock<u64>,
+    /// The body by rows, if the next response can be made from them.
+    pub(crate) rows: Option<RowList>,
 }
 
 /// The age of a response: the generation of states, which a restore increments, and the index in
@@ -94,17 +108,30 @@ impl ResponseCache {
         was_asked
     }
 
-    /// Frees all responses.
-    pub(crate) fn clear(&self) {
-        self.responses.clear();
+    /// Frees the responses that have not changed since the last call. Freeing the others too would
+    /// have all busy services encoded anew at once.
+    pub(crate) fn free_unchanged(&self) {
+        self.responses
+            .retain(|_, (entry, _)| entry.has_changed.swap(false, Relaxed));
     }
 
-    /// The response to a query at an age; awaits `encode` if it is not in the cache.
-    pub(crate) async fn get(
+    /// Lets the cache hold a catalog of this size in addition. A response that is evicted between
+    /// two changes must be encoded as a whole.
+    pub(crate) fn make_room_for(&self, catalog_bytes: usize) {
+        // In steps, because a change of the capacity locks the cache.
+        let capacity = (BYTES_MAX + catalog_bytes).next_multiple_of(1 << 20) as u64;
+        if self.responses.capacity() != capacity {
+            self.responses.set_capacity(capacity);
+        }
+    }
+
+    /// The response to a query at an age. If it is not in the cache, awaits `encode`, which gets any
+    /// earlier response with its index.
+    pub(crate) async fn get<F: Future<Output = SharedResponse>>(
         &self,
         key: &str,
         age: StateVersion,
-        encode: impl Future<Output = SharedResponse>,
+        encode: impl FnOnce(Option<(Index, SharedResponse)>) -> F,
     ) -> SharedResponse {
         let Ok((entry, _)) = self
             .responses
@@ -117,7 +144,8 @@ impl ResponseCache {
         if let Some(answer) = entry.at(age) {
             return answer;
         }
-        let answer = encode.await;
+        let answer = encode(entry.before(age)).await;
+        entry.has_changed.store(true, Relaxed);
 
         let mut latest = entry.latest.lock();
         // A reader of an older state must not replace a newer response.
@@ -125,7 +153,8 @@ impl ResponseCache {
             *latest = Some((age, answer.clone()));
             // A huge response counts as half of the cache, so that it is stored: a copy for each
             // reader would take more memory.
-            let size = key.len() + answer.body.len() + answer.sharing.grounds.size();
+            let rows = answer.sharing.rows.as_ref().map_or(0, RowList::overhead);
+            let size = key.len() + answer.body.len() + answer.sharing.grounds.size() + rows;
             let size = size.min(BYTES_MAX / 2);
             store(&self.responses, key.to_owned(), entry.clone(), size);
         }
@@ -145,7 +174,7 @@ mod tests {
         age: StateVersion,
         encode: impl FnOnce() -> SharedResponse,
     ) -> SharedResponse {
-        let answer = cache.get(key, age, async { encode() });
+        let answer = cache.get(key, age, |_| async { encode() });
         answer.now_or_never().expect("no other reader encodes")
     }
 
@@ -198,7 +227,9 @@ mod tests {
                 });
             }
             assert!(cache.responses.len() <= entries_max, "{size}");
-            cache.clear();
+            cache.free_unchanged();
+            assert!(!body.is_unique(), "new responses are freed");
+            cache.free_unchanged();
             assert!(body.is_unique(), "the cache still holds a body");
         }
     }

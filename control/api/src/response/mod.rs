@@ -7,4 +7,5 @@ pub(crate) mod gzip;
 pub(crate) mod last_answers;
 pub(crate) mod long_work;
 pub(crate) mod reply;
+pub(crate) mod row_list;
 pub(crate) mod unread;

@@ -49,7 +49,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long open requests may take when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// How long encoded responses are kept.
+/// The time between two clearings of the caches of encoded responses.
 const CACHE_LIFE: Duration = Duration::from_secs(10);
 /// The first bytes of an HTTP/2 connection; no HTTP/1 method begins with them.
 const PREFACE_START: &[u8; 4] = b"PRI ";
@@ -161,12 +161,13 @@ pub fn serve(
     })
 }
 
-/// Clears the caches periodically, so that an idle node frees their memory. Active readers pay one
-/// more encoding.
+/// Clears the caches periodically, so that an idle node frees their memory. Readers of an unchanged
+/// response pay one more encoding.
 async fn clear_caches(api: &Api) {
     loop {
         tokio::time::sleep(CACHE_LIFE).await;
-        api.answers.clear();
+        api.answers.free_unchanged();
+        api.feeds.whole_lines.free_unchanged();
         api.zipped.clear();
     }
 }

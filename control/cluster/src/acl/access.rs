@@ -114,6 +114,21 @@ impl Access {
         }
     }
 
+    /// As [`Self::recording`], for a response that keeps parts of one that was made on `earlier`
+    /// grounds. `None` if this caller would not get those parts, or they should be made anew.
+    #[must_use]
+    pub fn recording_after(&self, earlier: &Grounds) -> Option<Access> {
+        if !self.agrees_with(earlier) {
+            return None;
+        }
+
+        let access = self.recording();
+        if let Some(grounds) = &access.grounds {
+            *grounds.lock() = earlier.continued()?;
+        }
+        Some(access)
+    }
+
     /// What has been asked of these permissions since [`Self::recording`].
     #[must_use]
     pub fn into_grounds(mut self) -> Grounds {

@@ -4,12 +4,16 @@
 //! for which every check has the same result would get the same response, so it can share it.
 //! Repeating the checks costs far less than encoding the rows.
 
+use std::sync::Arc;
+
 use callboard_proto::acl::{Level, Resource};
 
 /// The maximum number of checks that are kept. More would take over a millisecond to repeat.
 const CHECKS_MAX: usize = 16_384;
 /// How many of the latest checks a new one is compared with. Those of a service repeat in each row.
 const RECENT: usize = 4;
+/// How many checks a response may gain by updates, beyond twice those of its first encoding.
+const ADDED_MAX: usize = 64;
 
 /// What a response depends on, of the permissions of its first caller.
 #[derive(Debug, Default)]
@@ -17,14 +21,16 @@ pub struct Grounds {
     /// That of the first caller. Equal rights need no check.
     pub(super) fingerprint: Option<Box<str>>,
     checks: Vec<Check>,
+    /// The number of checks of the first encoding, if the response has been updated since.
+    first_count: Option<usize>,
     /// Whether the response depends on more than `checks`, such as the identity of the caller.
     is_personal: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Check {
     resource: Resource,
-    name: Box<str>,
+    name: Arc<str>,
     level: Level,
     is_allowed: bool,
 }
@@ -61,6 +67,18 @@ impl Grounds {
                 is_allowed,
             });
         }
+    }
+
+    /// The grounds to which an update of the response adds its checks. Those of replaced rows stay,
+    /// and other callers must repeat them. So it is `None` once they have become too many.
+    pub(super) fn continued(&self) -> Option<Grounds> {
+        let first_count = self.first_count.unwrap_or(self.checks.len());
+        (self.checks.len() <= 2 * first_count + ADDED_MAX).then(|| Grounds {
+            fingerprint: None,
+            checks: self.checks.clone(),
+            first_count: Some(first_count),
+            is_personal: self.is_personal,
+        })
     }
 
     /// Limits the response to callers with equal rights.
@@ -103,6 +121,20 @@ mod tests {
         for denied in ["web", "0", "19"] {
             assert!(!grounds.agree_with(|_, name, _| name != "7" && name != denied));
         }
+    }
+
+    #[test]
+    fn updates_keep_the_earlier_checks_until_they_are_too_many() {
+        let mut grounds = of_nodes(20);
+        let mut updates = 0;
+        while let Some(mut next) = grounds.continued() {
+            next.record(Resource::Node, &format!("new{updates}"), Level::Read, true);
+            assert!(next.agree_with(|_, name, _| name != "7"));
+            assert!(!next.agree_with(|_, name, _| name != "7" && name != "19"));
+            grounds = next;
+            updates += 1;
+        }
+        assert!((ADDED_MAX..2 * ADDED_MAX).contains(&updates), "{updates}");
     }
 
     #[test]
