@@ -4,6 +4,8 @@
 //! that would break another entry is refused: for example, routers and splitters require HTTP
 //! services.
 
+use std::collections::BTreeSet;
+
 use callboard_proto::Index;
 use callboard_proto::api::discovery_chain::Chain;
 use callboard_proto::config_entry::compile::{CompileRequest, compile};
@@ -78,18 +80,22 @@ impl Registry {
 
     fn replace_config(
         &mut self,
-        mut config: ConfigTable,
+        config: ConfigTable,
         (kind, name): (EntryKind, Text),
         change: &mut Change<'_>,
     ) -> Outcome {
         if let Err(error) = config.check_change(&self.config, kind, &name) {
             return Outcome::Refused(Refusal::ConfigEntry(error.0));
         }
-        config
-            .changed
-            .insert(kind, change.touch(Topic::Config(kind)));
         self.config = config;
+        self.touch_config(kind, name, change);
         Outcome::ConditionMet(true)
+    }
+
+    /// Raises the index of a kind, because the entry with a folded name has changed.
+    pub(crate) fn touch_config(&mut self, kind: EntryKind, name: Text, change: &mut Change<'_>) {
+        let at = change.touch(Topic::Config(kind));
+        self.config.touch(kind, name, at);
     }
 }
 
@@ -169,6 +175,13 @@ impl Registry {
     /// The entries that send calls to a service, directly or through other services.
     pub fn configs_leading_to(&self, service: &str) -> impl Iterator<Item = &ConfigRow> + use<'_> {
         self.config.rows.leading_to(service)
+    }
+
+    /// The folded names of the entries of a kind that were written or removed after an index, by a
+    /// user or by a release. `None` if they are not known.
+    #[must_use]
+    pub fn configs_changed_since(&self, kind: EntryKind, index: Index) -> Option<BTreeSet<&Text>> {
+        self.config.changed_since(kind, index)
     }
 
     /// The index of the last change or removal of any entry of a kind.

@@ -219,10 +219,8 @@ impl Registry {
                 .acl_delete_tokens(&[id], change)
                 .map_err(|error| error.to_string())?,
             GlobalKey::Config(kind, name) => {
-                self.config.rows.remove(&(kind, name));
-                self.config
-                    .changed
-                    .insert(kind, change.touch(Topic::Config(kind)));
+                self.config.rows.remove(&(kind, name.clone()));
+                self.touch_config(kind, name, change);
             }
             GlobalKey::Release(service) => self.forget_releases(&service, change),
             GlobalKey::Authority => {
@@ -266,9 +264,7 @@ impl Registry {
                     .rows
                     .get(&place)
                     .map_or(modified, |known| known.created);
-                self.config
-                    .changed
-                    .insert(place.0, change.touch(Topic::Config(place.0)));
+                self.touch_config(place.0, place.1.clone(), change);
                 self.config.rows.insert(place, ConfigRow { created, ..row });
             }
             GlobalRow::Release(release) => self.put_release(*release, change),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
+use callboard_proto::config_entry::ConfigEntry;
 use callboard_proto::kv::{LOCK_FLAGS, SEMAPHORE_FLAGS};
 use callboard_proto::text::Text;
 
@@ -16,7 +17,7 @@ use crate::command::{
     Author, Command, GlobalKey, GlobalRow, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp,
 };
 use crate::state::Registry;
-use crate::table::{ConfigRow, Content, HistoryRow, ROW_OVERHEAD, Version};
+use crate::table::{Content, HistoryRow, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
 
 /// How long the deletion of a short-lived key can be undone.
@@ -415,6 +416,6 @@ impl Registry {
 }
 
 fn subject_of(body: &Text) -> Option<Subject> {
-    let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).ok()?;
-    Some(Subject::config(row.entry.kind(), row.entry.name()))
+    let (kind, name) = ConfigEntry::kind_and_name_of(body)?;
+    Some(Subject::config(kind, &name))
 }

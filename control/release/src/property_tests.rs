@@ -81,6 +81,7 @@ impl World {
         let serving = self.web.serving();
         let index = self.web.0.service_index(&name());
         let rules = CHAIN_KINDS.map(|kind| self.web.0.configs_with_releases(kind));
+        let applied = self.web.0.index();
         let mut touched = ChangedTopics::default();
         let outcome = self.web.0.apply(command, &mut touched);
 
@@ -90,8 +91,18 @@ impl World {
             assert!(self.web.0.service_index(&name()) > index);
         }
         for (kind, before) in CHAIN_KINDS.into_iter().zip(rules) {
-            let is_same = self.web.0.configs_with_releases(kind) == before;
-            assert!(is_same || is_touched(Topic::Config(kind)), "{kind}");
+            let after = self.web.0.configs_with_releases(kind);
+            assert!(after == before || is_touched(Topic::Config(kind)), "{kind}");
+
+            // A change stream looks only at the entries that are named as changed.
+            let Some(named) = self.web.0.configs_changed_since(kind, applied) else {
+                continue;
+            };
+            for row in before.iter().chain(&after) {
+                let name = row.entry.name().to_ascii_lowercase().into();
+                let is_same = before.contains(row) && after.contains(row);
+                assert!(is_same || named.contains(&name), "{kind} {name}");
+            }
         }
         outcome
     }

@@ -128,6 +128,36 @@ impl ConfigEntry {
         Ok(entry)
     }
 
+    /// Parses what serializing an entry has produced. The result is that of deserializing it.
+    ///
+    /// # Errors
+    /// When the text is no entry.
+    pub fn from_encoded(text: &str) -> Result<ConfigEntry, serde_json::Error> {
+        // Only intentions get long. Their fields are spelled exactly here, and reading them without
+        // a search for other spellings takes a fraction of the time.
+        if text.starts_with(r#"{"Kind":"service-intentions","Name":"#)
+            && let Ok(intentions) = serde_json::from_str(text)
+        {
+            return Ok(ConfigEntry::Intentions(intentions));
+        }
+        serde_json::from_str(text)
+    }
+
+    /// The kind and the name in what serializing an entry has produced. Serializing puts both first,
+    /// so the rest is not parsed.
+    #[must_use]
+    pub fn kind_and_name_of(text: &str) -> Option<(EntryKind, String)> {
+        let at_start = || {
+            let (kind, rest) = text.strip_prefix(r#"{"Kind":""#)?.split_once('"')?;
+            let mut name = serde_json::Deserializer::from_str(rest.strip_prefix(r#","Name":"#)?);
+            Some((kind.parse().ok()?, String::deserialize(&mut name).ok()?))
+        };
+        at_start().or_else(|| {
+            let entry = ConfigEntry::from_encoded(text).ok()?;
+            Some((entry.kind(), entry.name().to_owned()))
+        })
+    }
+
     /// Parses an entry from a JSON object, without validation. Its field `Kind` selects the type.
     fn read(value: Value, unknown: Unknown) -> Result<ConfigEntry, ReadError> {
         let Value::Object(mut fields) = value else {

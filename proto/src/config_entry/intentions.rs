@@ -3,7 +3,7 @@
 //! An entry belongs to one called service (or `*`, any) and lists the callers. [`crate::intention`]
 //! selects the intention that applies to a call; this file parses and validates a single entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -256,8 +256,8 @@ impl ServiceIntentions {
             );
         }
 
-        let mut names = BTreeSet::new();
-        let mut legacy_ids = BTreeSet::new();
+        let mut names = HashSet::with_capacity(self.sources.len());
+        let mut legacy_ids = HashSet::new();
         for (number, source) in self.sources.iter().enumerate() {
             let field_path = format!("Sources[{number}]");
             source.validate(&field_path)?;

@@ -477,3 +477,37 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_encoded_entry_is_read_as_any_other_text() {
+    let permission = json!({"Action": "deny", "JWT": {"Providers": [{"Name": "p"}]}, "HTTP": {
+        "PathPrefix": "/a", "Methods": ["get"], "Header": [{"Name": "x", "Present": true}]}});
+    let sources = json!([
+        {"Name": "*", "Action": "deny", "Namespace": "default", "Description": "\"all\""},
+        {"Name": "a", "Permissions": [permission]},
+        {"Name": "b", "Action": "allow", "LegacyID": "1", "LegacyMeta": {"Some_Key": "v"},
+            "LegacyCreateTime": "2020-01-01T00:00:00Z"},
+    ]);
+    let entries = [
+        json!({"Kind": "service-intentions", "Name": "D\"b", "Sources": sources, "Meta": {"k": ""}}),
+        json!({"Kind": "service-resolver", "Name": "web"}),
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"Name": "other"}}),
+    ];
+
+    for written in entries.map(|entry| entry.to_string()) {
+        let entry = ConfigEntry::decode(written.as_bytes()).unwrap();
+        let encoded = serde_json::to_string(&entry).unwrap();
+        assert_eq!(ConfigEntry::from_encoded(&encoded).unwrap(), entry);
+
+        for text in [encoded.clone(), format!(" {encoded}"), written] {
+            let expected: ConfigEntry = serde_json::from_str(&text).unwrap();
+            assert_eq!(ConfigEntry::from_encoded(&text).unwrap(), expected);
+            let place = (entry.kind(), entry.name().to_owned());
+            assert_eq!(ConfigEntry::kind_and_name_of(&text), Some(place));
+        }
+    }
+    assert_eq!(
+        ConfigEntry::kind_and_name_of(r#"{"Kind":"x","Name":"a"}"#),
+        None
+    );
+}

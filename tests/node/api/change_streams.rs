@@ -25,7 +25,7 @@ fn text<'a>(row: &'a Value, pointer: &str) -> &'a str {
 }
 
 /// Questions of each kind, with the identity of their rows.
-const QUESTIONS: [(&str, IdentityOf); 9] = [
+const QUESTIONS: [(&str, IdentityOf); 10] = [
     ("/v1/health/service/web", |row| {
         vec![text(row, "/Node/Node"), text(row, "/Service/ID")]
     }),
@@ -47,6 +47,9 @@ const QUESTIONS: [(&str, IdentityOf); 9] = [
         vec![text(row, "/Node"), text(row, "/CheckID")]
     }),
     ("/v1/kv/a/?recurse", |row| vec![text(row, "/Key")]),
+    ("/v1/config/service-defaults?with-releases", |row| {
+        vec![text(row, "/Name")]
+    }),
     ("/v1/session/list", |row| vec![text(row, "/ID")]),
 ];
 
@@ -72,6 +75,7 @@ fn hiding(number: u8) -> Value {
         "node_prefix \"s\"".to_owned(),
         format!("node \"h{number}\""),
         format!("key \"a/{number}\""),
+        format!("service \"d{number}\""),
     ];
     json!({
         "Name": "reader",
@@ -119,7 +123,8 @@ fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>)
     let node = format!("h{}", random.u8(0..3));
     let id = format!("web-{}", random.u8(0..5));
     let status = ["passing", "warning", "critical"][random.usize(0..3)];
-    match random.u8(0..20) {
+    let entry = format!("d{}", random.u8(0..4));
+    match random.u8(0..25) {
         0..8 => {
             let tag = ["blue", "green"][random.usize(0..2)];
             let service = if random.u8(0..6) == 0 { "other" } else { "web" };
@@ -167,7 +172,16 @@ fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>)
             .ok(),
         ),
         17 => drop(http.delete(&format!("/v1/kv/a/{}", random.u8(0..4))).ok()),
-        18 => *archive = Some(http.get("/v1/snapshot").ok().body),
+        18..22 => {
+            let meta = json!({"status": status});
+            let defaults = json!({"Kind": "service-defaults", "Name": entry, "Meta": meta});
+            http.put_json("/v1/config", &defaults);
+        }
+        22 => drop(
+            http.delete(&format!("/v1/config/service-defaults/{entry}"))
+                .ok(),
+        ),
+        23 => *archive = Some(http.get("/v1/snapshot").ok().body),
         _ => {
             if let Some(archive) = archive {
                 drop(http.put("/v1/snapshot", archive).ok());
@@ -218,6 +232,26 @@ fn lines_lead_to_the_rows_of_a_plain_read() {
             }
         }
     }
+}
+
+#[test]
+fn a_stream_of_rules_sends_only_the_entry_that_changes() {
+    let node = Node::dev();
+    let write = |name: &str, protocol: &str| {
+        let entry = json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol});
+        node.http.put_json("/v1/config", &entry);
+    };
+    write("a", "tcp");
+    write("b", "tcp");
+    let path = "/v1/config/service-defaults?with-releases";
+    let mut stream = ChangeStream::open(node.http, path, None, |row| vec![text(row, "/Name")]);
+    stream.next_line().expect("the first line");
+
+    write("b", "http");
+    let changed = node.http.get("/v1/config/service-defaults/b").json();
+    assert_eq!(stream.next_line().expect("a line")["Set"], json!([changed]));
+    _ = node.http.delete("/v1/config/service-defaults/a").ok();
+    assert_eq!(stream.next_line().expect("a line")["Gone"], json!([["a"]]));
 }
 
 #[test]

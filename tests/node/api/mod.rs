@@ -6,7 +6,8 @@
 //! `entries_and_events` config entries, slots, events and proxies; `consul_clients` what other
 //! programs rely on; `every_route` the types, headers and defaults that clients expect on all
 //! routes; `metrics`, `health_checks` and `troubleshooting` their documentation; `mistakes`
-//! misspelt fields and unknown datacenters.
+//! misspelt fields and unknown datacenters; `updated_responses` responses that are made from
+//! earlier ones.
 
 mod blocking;
 mod change_streams;
@@ -26,3 +27,4 @@ mod stalled_readers;
 mod synonyms;
 mod transactions;
 mod troubleshooting;
+mod updated_responses;

@@ -1,6 +1,7 @@
 //! `/v1/config…`: config entries, which control routing, defaults and the mesh.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use callboard_cluster::acl::{Access, Denial};
 use callboard_node::catalog::chain_change::ChainChange;
@@ -11,15 +12,16 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::query::{RELEASES_PARAM, ReadOptions};
 use callboard_proto::config_entry::{ConfigEntry, EntryError, EntryKind, InvalidEntry, chain};
-use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::ConfigEntries;
+use callboard_proto::filter::{Document, Filter};
 use callboard_proto::json::check_stored;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, ConfigRow, Outcome, Registry, Topic};
 use http::StatusCode;
+use twox_hash::XxHash3_64;
 
 use crate::guard::pattern_budget;
-use crate::query::{Answer, Query};
+use crate::query::{Answer, Query, SeeRow};
 use crate::read::row_filter::filter;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
@@ -146,9 +148,8 @@ pub(super) fn set_command(entry: &ConfigEntry, cas: Option<Index>) -> Command {
 
 /// The canonical JSON of an entry, as the registry stores it.
 pub(super) fn body_of(entry: &ConfigEntry) -> Text {
-    String::from_utf8_lossy(&encode(entry, false))
-        .as_ref()
-        .into()
+    let json = serde_json::to_string(entry).expect("an entry is plain data");
+    json.into()
 }
 
 /// Checks an entry by itself.
@@ -331,21 +332,90 @@ fn show(row: &ConfigRow) -> ConfigShown {
     }
 }
 
-fn all(kind: EntryKind, options: &ReadOptions, with_releases: bool) -> Result<Query, Failure> {
-    let filter = filter::<Document<ConfigEntries>>(options)?;
-    let query = Query::json(vec![Topic::Config(kind)], move |registry, access| {
-        let rows: Vec<ConfigRow> = if with_releases {
-            registry.configs_with_releases(kind)
+/// The entries of a kind.
+struct EntryList {
+    kind: EntryKind,
+    with_releases: bool,
+    filter: Arc<Filter<Document<ConfigEntries>>>,
+}
+
+impl EntryList {
+    fn rows(&self, registry: &Registry) -> Vec<ConfigRow> {
+        if self.with_releases {
+            registry.configs_with_releases(self.kind)
         } else {
-            registry.configs(kind).cloned().collect()
+            registry.configs(self.kind).cloned().collect()
+        }
+    }
+
+    fn may_read(&self, access: &Access, row: &ConfigRow) -> bool {
+        may_read(access, self.kind, row.entry.name())
+    }
+
+    fn show(&self, row: &ConfigRow) -> Option<ConfigShown> {
+        Some(show(row)).filter(|shown| self.filter.matches(&Document::of(shown)))
+    }
+
+    /// Passes all entries to `see`, or those that changed `since` an index; see [`Query::rows`].
+    fn visit(
+        &self,
+        registry: &Registry,
+        access: &Access,
+        since: Option<Index>,
+        see: &mut SeeRow<'_>,
+    ) -> bool {
+        let Some(index) = since else {
+            let rows = self.rows(registry);
+            for row in rows.iter().filter(|row| self.may_read(access, row)) {
+                self.visit_row(row, see);
+            }
+            return true;
         };
-        rows.iter()
-            .filter(|row| may_read(access, kind, row.entry.name()))
-            .map(show)
-            .filter(|row| filter.matches(&Document::of(row)))
-            .collect::<Vec<_>>()
+
+        let Some(names) = registry.configs_changed_since(self.kind, index) else {
+            return false;
+        };
+        for name in names {
+            let row = registry.config_with_release(self.kind, name);
+            match row.filter(|row| self.may_read(access, row)) {
+                Some(row) => self.visit_row(row, see),
+                None => see(&[name], 0, &|| None),
+            }
+        }
+        true
+    }
+
+    fn visit_row(&self, row: &ConfigRow, see: &mut SeeRow<'_>) {
+        // An entry that a release derives has no index.
+        let version = XxHash3_64::oneshot_with_seed(row.modified.0, row.body().as_bytes());
+        let name = row.entry.name().to_ascii_lowercase();
+        see(&[&name], version, &|| Some(encode(&self.show(row)?, false)));
+    }
+}
+
+fn all(kind: EntryKind, options: &ReadOptions, with_releases: bool) -> Result<Query, Failure> {
+    let list = Arc::new(EntryList {
+        kind,
+        with_releases,
+        filter: filter(options)?,
     });
-    Ok(query.shared())
+    let for_rows = list.clone();
+    let query = Query::json(vec![Topic::Config(kind)], move |registry, access| {
+        let rows = list.rows(registry);
+        let readable = rows.iter().filter(|row| list.may_read(access, row));
+        readable
+            .filter_map(|row| list.show(row))
+            .collect::<Vec<_>>()
+    })
+    .shared();
+
+    // Streams of the plain list are documented to send all entries with each change.
+    if !with_releases {
+        return Ok(query);
+    }
+    Ok(query
+        .with_rows(move |registry, access, since, see| for_rows.visit(registry, access, since, see))
+        .ordered_by(|name| name.concat()))
 }
 
 fn one(kind: EntryKind, name: &str) -> Query {

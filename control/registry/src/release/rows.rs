@@ -68,7 +68,11 @@ impl Registry {
     /// Brings rules and instances in line with the changed release of a service.
     fn steer(&mut self, service: &ServiceName, change: &mut Change<'_>) {
         // A release is replicated and watched with the resolvers, even if no rule changes with it.
-        self.touch_rules(EntryKind::ServiceResolver, change);
+        self.touch_config(
+            EntryKind::ServiceResolver,
+            service.folded().shared(),
+            change,
+        );
         self.update_release_rules(change);
         self.update_holds(service, change);
     }

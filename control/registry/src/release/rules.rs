@@ -20,7 +20,6 @@ use imbl::ordmap::DiffItem;
 use crate::command::Release;
 use crate::state::{Change, Registry};
 use crate::table::{ConfigRow, ConfigTable, folded};
-use crate::topic::Topic;
 
 type Rows = OrdMap<(EntryKind, Text), ConfigRow>;
 
@@ -55,26 +54,20 @@ impl Registry {
 
     pub(super) fn update_release_rules(&mut self, change: &mut Change<'_>) {
         let rules = self.release_rules();
-        let kinds: Vec<EntryKind> = self
+        let places: Vec<(EntryKind, Text)> = self
             .releases
             .rules
             .diff(&rules)
             .map(|item| match item {
                 DiffItem::Add(key, _)
                 | DiffItem::Remove(key, _)
-                | DiffItem::Update { new: (key, _), .. } => key.0,
+                | DiffItem::Update { new: (key, _), .. } => key.clone(),
             })
             .collect();
-        for kind in kinds {
-            self.touch_rules(kind, change);
+        for (kind, name) in places {
+            self.touch_config(kind, name, change);
         }
         self.releases.rules = rules;
-    }
-
-    pub(super) fn touch_rules(&mut self, kind: EntryKind, change: &mut Change<'_>) {
-        self.config
-            .changed
-            .insert(kind, change.touch(Topic::Config(kind)));
     }
 
     /// The entries of all releases in effect.

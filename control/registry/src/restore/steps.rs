@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use imbl::OrdMap;
 
@@ -128,7 +127,7 @@ impl Registry {
         }
 
         // Every other read has the index of a table, so all of these rise.
-        self.config.changed = EntryKind::ALL.into_iter().map(|kind| (kind, at)).collect();
+        self.config.touch_all(at);
         self.table_indexes = TableIndexes {
             nodes: at,
             services: at,

@@ -8,6 +8,7 @@ use callboard_proto::text::Text;
 use imbl::OrdMap;
 
 use super::config_rows::{ConfigRow, ConfigRows, folded};
+use super::recent_keys::RecentKeys;
 
 /// The kinds of entries that depend on other entries.
 const CHECKED: [EntryKind; 4] = [
@@ -17,12 +18,17 @@ const CHECKED: [EntryKind; 4] = [
     EntryKind::ServiceIntentions,
 ];
 
+/// The maximum number of changes of one kind that are remembered.
+const RECENT_MAX: usize = 256;
+
 /// All entries, by kind and folded name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConfigTable {
     pub(crate) rows: ConfigRows,
     /// For each kind, the index of the last change or removal.
     pub(crate) changed: OrdMap<EntryKind, Index>,
+    /// For each kind, the folded names that changed last. In no checkpoint.
+    recent: OrdMap<EntryKind, RecentKeys>,
 }
 
 impl chain::Entries for ConfigTable {
@@ -32,6 +38,28 @@ impl chain::Entries for ConfigTable {
 }
 
 impl ConfigTable {
+    /// Records that an entry has changed or is removed.
+    pub(crate) fn touch(&mut self, kind: EntryKind, folded_name: Text, at: Index) {
+        let before = self.changed.insert(kind, at).unwrap_or_default();
+        let recent = self.recent.entry(kind);
+        recent
+            .or_insert_with(|| RecentKeys::starting(before))
+            .record(folded_name, at, RECENT_MAX);
+    }
+
+    /// Records that any entry may have changed.
+    pub(crate) fn touch_all(&mut self, at: Index) {
+        self.changed = EntryKind::ALL.into_iter().map(|kind| (kind, at)).collect();
+        self.recent.clear();
+    }
+
+    /// The folded names of a kind that changed after an index; `None` if they are not known.
+    pub(crate) fn changed_since(&self, kind: EntryKind, index: Index) -> Option<BTreeSet<&Text>> {
+        let recent = self.recent.get(&kind).filter(|it| it.covers(index))?;
+        let changes = recent.newest_first().take_while(|(at, _)| *at > index);
+        Some(changes.map(|(_, name)| name).collect())
+    }
+
     /// Checks the rules between all entries.
     pub(crate) fn check(&self) -> Result<(), InvalidEntry> {
         CHECKED

@@ -28,14 +28,20 @@ pub struct ConfigRow {
 impl ConfigRow {
     /// Parses a stored row.
     pub(crate) fn read(body: Text, created: Index, modified: Index) -> Result<ConfigRow, String> {
-        let entry: ConfigEntry =
-            serde_json::from_str(&body).map_err(|error| format!("a config entry: {error}"))?;
+        let entry =
+            ConfigEntry::from_encoded(&body).map_err(|error| format!("a config entry: {error}"))?;
         Ok(ConfigRow {
             entry: Arc::new(entry),
             body,
             created,
             modified,
         })
+    }
+
+    /// The entry as canonical JSON.
+    #[must_use]
+    pub fn body(&self) -> &str {
+        &self.body
     }
 }
 

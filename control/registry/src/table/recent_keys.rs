@@ -1,5 +1,5 @@
-//! The keys that changed last, which saves readers of a large prefix a look at all of its keys. In
-//! no checkpoint.
+//! The keys of a table that changed last, which saves readers a look at all of its rows. In no
+//! checkpoint.
 
 use callboard_proto::Index;
 use callboard_proto::text::Text;

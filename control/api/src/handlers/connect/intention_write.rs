@@ -19,9 +19,10 @@ use callboard_registry::{Command, Outcome};
 
 use super::intention_input::{ends, rows, service_in};
 use crate::guard::pattern_budget;
+use crate::handlers::config_entry::body_of;
 use crate::request::call::{BODY_MAX, Call};
 use crate::request::premise;
-use crate::response::reply::{Failure, Response, encode, json};
+use crate::response::reply::{Failure, Response, json};
 
 /// How often a write is retried after a concurrent change.
 const TRIES: usize = 16;
@@ -106,9 +107,7 @@ async fn validated_body(call: &Call<'_>, mut entry: ServiceIntentions) -> Result
         .heavy(|| entry.validate())
         .await
         .map_err(|error| Failure::BadRequest(error.to_string()))?;
-    Ok(String::from_utf8_lossy(&encode(&entry, false))
-        .as_ref()
-        .into())
+    Ok(body_of(&entry))
 }
 
 async fn body(call: &mut Call<'_>) -> Result<IntentionBody, Failure> {
