@@ -2,7 +2,8 @@
 //!
 //! Callers do not share their buckets, so several of them together may still exceed a limit.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -29,18 +30,28 @@ struct Limited {
 }
 
 impl CallerLimits {
-    /// Takes the limits of new entries. Unchanged ones keep their buckets.
-    pub(super) fn update(&self, entries: &Entries) {
+    /// Takes the limits of the services whose entries have `changed`. Limits that are the same keep
+    /// their buckets.
+    pub(super) fn update(&self, entries: &Entries, changed: &BTreeSet<String>) {
         let before = self.0.load();
-        let mut services = HashMap::new();
-        for (service, written) in entries.rate_limits() {
-            let kept = before.get(service).filter(|it| it.written == *written);
-            // The instances that enforce an invalid entry log it.
-            if let Some(limited) = kept.cloned().or_else(|| Limited::new(written)) {
-                services.insert(service.to_owned(), limited);
+        let mut services = Cow::Borrowed(&**before);
+        for service in changed {
+            let defaults = entries.defaults(service);
+            let written = defaults.and_then(|it| it.rate_limits.as_ref());
+            if written == before.get(service).map(|it| &it.written) {
+                continue;
             }
+
+            // The instances that enforce an invalid entry log it.
+            match written.and_then(Limited::new) {
+                Some(limited) => services.to_mut().insert(service.clone(), limited),
+                None => services.to_mut().remove(service),
+            };
         }
-        self.0.store(Arc::new(services));
+
+        if let Cow::Owned(services) = services {
+            self.0.store(Arc::new(services));
+        }
     }
 
     /// Counts a request to an endpoint of `balancer`, and returns whether it may be sent.

@@ -51,6 +51,7 @@ mod response_body;
 mod response_end;
 mod restart_wait;
 mod retry_loop;
+mod rules_file;
 mod rules_watch;
 pub(crate) mod served;
 pub(crate) mod server_watch;

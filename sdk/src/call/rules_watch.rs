@@ -1,19 +1,18 @@
 //! Watches the registry's rules: one task per client, regardless of the number of services.
 //!
-//! There is one blocking query for each kind of config entry. When entries change, the rules of
-//! every called service are compiled and replaced in one step. A failure keeps the known entries.
-//! Run by the client, read by `plan`.
+//! There is one query for each kind of config entry. When entries change, the rules of the called
+//! services that depend on them are compiled, and each is replaced in one step. A failure keeps the
+//! known entries. Run by the client, read by `plan`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use callboard_proto::api::config::ConfigShown;
-use callboard_proto::api::query::RELEASES_PARAM;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
-use callboard_proto::{Index, ports, spill};
+use callboard_proto::{ports, spill};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -23,24 +22,17 @@ use super::caller_intentions::CallerIntentions;
 use super::caller_limits::CallerLimits;
 use super::own_datacenter;
 use super::resolved_rules::ResolvedRules;
+use super::rules_file::{self, KINDS, RulesFile};
 use crate::balance::BalancerSettings;
-use crate::error::{Cause, Error, chain};
-use crate::registry::{ApiResponse, RegistryHandle};
-use crate::route::{Entries, RuleError, Rules, compile};
+use crate::error::{Error, chain};
+use crate::registry::RegistryHandle;
+use crate::route::{EntryChanges, Lookups, RuleError, Rules, compile_through};
 use crate::watch::declarations::{Declarations, PublishedEntries};
-use crate::watch::last_good_file::{LastGood, Store, Writer};
+use crate::watch::last_good_file::Store;
 use crate::watch::{
-    BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, from_json,
-    query_settings,
+    BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, query_settings,
 };
 
-/// The kinds of config entries that are followed.
-const KINDS: [EntryKind; 4] = [
-    EntryKind::ServiceResolver,
-    EntryKind::ServiceSplitter,
-    EntryKind::ServiceRouter,
-    EntryKind::ServiceDefaults,
-];
 /// How long to wait after a 4xx: the server has no such entries, or does not show them to this
 /// client.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
@@ -70,11 +62,20 @@ pub(crate) struct ServiceRules {
     listing: Listing,
     resolved: ArcSwapOption<ResolvedRules>,
     state: watch::Sender<RulesState>,
+    /// What `state` was compiled from; none if that must be done again in any case.
+    sources: Mutex<Option<Sources>>,
     rules_watch: Weak<RulesWatch>,
     /// Whether the first calls have waited for the rules, so that later ones need not.
     settled: AtomicBool,
     pub(super) intentions: Arc<CallerIntentions>,
     pub(super) limits: Arc<CallerLimits>,
+}
+
+/// All that the compiled rules of a service depend on.
+struct Sources {
+    datacenter: String,
+    /// The lower-case names of the services whose entries were looked up.
+    services: BTreeSet<String>,
 }
 
 impl std::fmt::Debug for ServiceRules {
@@ -100,6 +101,15 @@ impl ServiceRules {
     fn datacenter(&self) -> Option<&str> {
         let (service, _port) = ports::split(&self.service);
         spill::split(service).1
+    }
+
+    /// Returns whether the rules must be compiled, after the entries of some services have changed.
+    fn is_outdated(&self, changed: &BTreeSet<String>, datacenter: &str) -> bool {
+        let is_unknown = matches!(*self.state.borrow(), RulesState::Unknown);
+        is_unknown
+            || self.sources.lock().as_ref().is_none_or(|sources| {
+                sources.datacenter != datacenter || !sources.services.is_disjoint(changed)
+            })
     }
 
     /// Waits until there are rules to follow.
@@ -152,6 +162,8 @@ pub(crate) struct RulesWatch {
     /// The client's own datacenter; empty while it is unknown.
     datacenter: watch::Sender<String>,
     datacenter_needed: Notify,
+    /// Whether an entry has named a datacenter.
+    is_datacenter_named: AtomicBool,
     /// How long the first calls wait for the rules.
     first_response_timeout: Duration,
     inputs: Mutex<Inputs>,
@@ -163,8 +175,6 @@ pub(crate) struct RulesWatch {
     intentions: Arc<CallerIntentions>,
     limits: Arc<CallerLimits>,
 }
-
-type EntriesByKind = [Vec<ConfigEntry>; KINDS.len()];
 
 /// How much is known of the entries of a kind, from least to most.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -181,7 +191,8 @@ enum Progress {
 /// What the rules are compiled from, and the services for which they are.
 #[derive(Default)]
 struct Inputs {
-    entries: EntriesByKind,
+    /// The changes that the published entries do not have yet.
+    pending: [EntryChanges; KINDS.len()],
     progress: [Progress; KINDS.len()],
     services: Vec<Weak<ServiceRules>>,
 }
@@ -200,6 +211,7 @@ impl RulesWatch {
             watch,
             datacenter: watch::Sender::new(datacenter),
             datacenter_needed: Notify::new(),
+            is_datacenter_named: AtomicBool::new(false),
             first_response_timeout,
             inputs: Mutex::default(),
             changed: Notify::new(),
@@ -230,6 +242,7 @@ impl RulesWatch {
             listing,
             resolved: ArcSwapOption::empty(),
             state: watch::Sender::new(RulesState::Unknown),
+            sources: Mutex::default(),
             rules_watch: Arc::downgrade(self),
             settled: AtomicBool::new(false),
             intentions: Arc::clone(&self.intentions),
@@ -269,9 +282,9 @@ impl RulesWatch {
         let datacenter_store = self.store(cache_dir, "config/datacenter");
 
         // Cached entries are only loaded here. They apply once each kind has made progress.
-        let cached = load(rules_store.clone()).await;
+        let cached = rules_file::load(rules_store.clone()).await;
         let is_cached = cached.is_some();
-        self.inputs.lock().entries = cached.unwrap_or_default();
+        self.inputs.lock().pending = cached.unwrap_or_default().map(EntryChanges::full_list);
 
         let while_away = if is_cached {
             Progress::Known
@@ -280,7 +293,7 @@ impl RulesWatch {
         };
         let [resolvers, splitters, routers, defaults] =
             std::array::from_fn(|kind_index| self.follow_kind(kind_index, while_away));
-        let writer = rules_store.map(|store| store.start(self.registry.tasks()));
+        let file = rules_store.map(|store| RulesFile::new(store.start(self.registry.tasks())));
 
         tokio::join!(
             resolvers,
@@ -290,7 +303,7 @@ impl RulesWatch {
             self.intentions.run(&self.registry, cache_dir),
             self.fall_back_to_cache(is_cached),
             self.find_datacenter(datacenter_store),
-            self.follow_changes(writer)
+            self.follow_changes(file)
         );
     }
 
@@ -330,13 +343,7 @@ impl RulesWatch {
         }
 
         let is_needed = services.iter().any(|called| called.datacenter().is_some())
-            || self
-                .inputs
-                .lock()
-                .entries
-                .iter()
-                .flatten()
-                .any(names_datacenter);
+            || self.is_datacenter_named.load(Relaxed);
         if !is_needed {
             return;
         }
@@ -363,12 +370,9 @@ impl RulesWatch {
             };
 
             match update {
-                Update::Changed(entries) => {
-                    self.apply(
-                        kind_index,
-                        Some(entries.unwrap_or_default()),
-                        Progress::Known,
-                    );
+                Update::Changed(changes) => {
+                    let changes = changes.unwrap_or_else(|| EntryChanges::full_list([]));
+                    self.apply(kind_index, Some(changes), Progress::Known);
                 }
                 Update::Unchanged => {}
                 Update::Failed(error) if error.is_retryable() => {
@@ -380,50 +384,38 @@ impl RulesWatch {
         }
     }
 
-    fn start_query(&self, kind: EntryKind) -> QueryLoop<Vec<ConfigEntry>> {
+    fn start_query(&self, kind: EntryKind) -> QueryLoop<EntryChanges> {
         let settings = BlockingQuerySettings {
             refused_pause: REFUSED_PAUSE,
             ..query_settings(&self.registry)
         };
-        QueryLoop::new(
-            &self.registry,
-            format!("/v1/config/{kind}?{RELEASES_PARAM}"),
-            BlockingQuery::new(settings),
-            read_entries,
-        )
+        QueryLoop::entry_list(&self.registry, kind, BlockingQuery::new(settings))
     }
 
-    /// Records the result of a query. Without `entries`, the last ones of the kind stay.
-    fn apply(&self, kind_index: usize, entries: Option<Vec<ConfigEntry>>, progress: Progress) {
+    /// Records the result of a query. Without `changes`, the last entries of the kind stay.
+    fn apply(&self, kind_index: usize, changes: Option<EntryChanges>, progress: Progress) {
         let mut inputs = self.inputs.lock();
 
         // A failure must not make known entries unknown again.
-        let has_advanced = progress > inputs.progress[kind_index];
-        if has_advanced {
+        if progress > inputs.progress[kind_index] {
             inputs.progress[kind_index] = progress;
-        }
-
-        let changed = entries.filter(|entries| *entries != inputs.entries[kind_index]);
-        if has_advanced || changed.is_some() {
             self.changed.notify_one();
         }
-        if let Some(entries) = changed {
-            inputs.entries[kind_index] = entries;
+
+        if let Some(changes) = changes.filter(|changes| *changes != EntryChanges::default()) {
+            inputs.pending[kind_index].merge(changes);
+            self.changed.notify_one();
         }
     }
 
-    /// Recompiles the routing rules of every called service whenever the config entries (routers,
-    /// splitters, resolvers and defaults) change. Never returns. All compiling happens in this one
-    /// loop, so older rules cannot overwrite newer ones.
-    ///
-    /// `writer` saves the entries to the cache file, for a start without the registry.
-    async fn follow_changes(&self, writer: Option<Writer>) {
-        let mut saved: Option<EntriesByKind> = None;
-
+    /// Recompiles the routing rules of called services whenever their config entries (routers,
+    /// splitters, resolvers and defaults) change. Never returns. All publishing and compiling
+    /// happens in this one loop, so older rules cannot overwrite newer ones.
+    async fn follow_changes(&self, mut file: Option<RulesFile>) {
         loop {
             self.changed.notified().await;
 
-            let entries: Arc<Entries>;
+            let (pending, is_complete);
             let services: Vec<Arc<ServiceRules>>;
             {
                 let mut inputs = self.inputs.lock();
@@ -435,41 +427,75 @@ impl RulesWatch {
                     continue;
                 }
 
-                // Do not save while a kind is missing because its query failed: the next start
-                // would take the file for complete.
-                if let Some(writer) = &writer
-                    && !inputs.progress.contains(&Progress::Failed)
-                    && saved.as_ref() != Some(&inputs.entries)
-                {
-                    save(writer, &inputs.entries);
-                    saved = Some(inputs.entries.clone());
-                }
-
-                entries = Arc::new(inputs.entries.iter().flatten().cloned().collect());
+                pending = std::mem::take(&mut inputs.pending);
+                is_complete = !inputs.progress.contains(&Progress::Failed);
                 services = inputs.services.iter().filter_map(Weak::upgrade).collect();
             }
 
-            self.limits.update(&entries);
-            // Subscribers of `declarations` read the entries themselves, not the compiled rules.
-            self.published.send_modify(|published| {
-                published.entries = Arc::clone(&entries);
-                published.version += 1;
-            });
+            let changed = self.publish(pending, &mut file);
+            self.limits
+                .update(&self.published.borrow().entries, &changed);
+            // Do not save while a kind is missing because its query failed: the next start would
+            // take the file for complete.
+            if is_complete && let Some(file) = &mut file {
+                file.save();
+            }
 
             // Rules may name a datacenter, so wait briefly for the name of the client's own.
             self.settle_datacenter(&services).await;
             for service in services {
-                self.compile(&entries, &service).await;
+                let datacenter = self.datacenter.borrow().clone();
+                if service.is_outdated(&changed, &datacenter) {
+                    self.compile(&service, datacenter).await;
+                }
             }
         }
     }
 
+    /// Applies changes to the published entries and to the cache file. Returns the lower-case names
+    /// of the services whose entries differ.
+    fn publish(
+        &self,
+        pending: [EntryChanges; KINDS.len()],
+        file: &mut Option<RulesFile>,
+    ) -> BTreeSet<String> {
+        // Calls read the published entries, so the comparison must not lock them out.
+        let mut differences = Vec::new();
+        for (kind_index, changes) in pending.into_iter().enumerate() {
+            let kind = KINDS[kind_index];
+            let of_kind = changes.differences(kind, &self.published.borrow().entries);
+            for (name, entry) in of_kind {
+                if let Some(file) = file {
+                    file.update(kind_index, &name, entry.as_ref());
+                }
+                if entry.as_ref().is_some_and(names_datacenter) {
+                    self.is_datacenter_named.store(true, Relaxed);
+                }
+                differences.push((kind, name, entry));
+            }
+        }
+
+        let mut changed = BTreeSet::new();
+        self.published.send_modify(|published| {
+            let mut has_declarations = published.version == 0;
+            for (kind, name, entry) in differences {
+                match entry {
+                    Some(entry) => published.entries.add(entry),
+                    None => published.entries.remove(kind, &name),
+                }
+                has_declarations |= kind == EntryKind::ServiceDefaults;
+                changed.insert(name);
+            }
+            published.version += u64::from(has_declarations);
+        });
+        changed
+    }
+
     /// Compiles the rules of a service and replaces the previous ones. Invalid rules leave the
     /// previous ones in force.
-    async fn compile(&self, entries: &Entries, called: &ServiceRules) {
+    async fn compile(&self, called: &ServiceRules, datacenter: String) {
         // The rules of a service apply to each of its ports.
         let (service, _port) = ports::split(&called.service);
-        let datacenter = self.datacenter.borrow().clone();
 
         // With the name of the own datacenter, it is the same service. The entries do not apply to
         // that of another datacenter.
@@ -478,7 +504,18 @@ impl RulesWatch {
             _ => service,
         };
 
-        match compile(entries, service, &datacenter) {
+        let (compiled, services) = {
+            let published = self.published.borrow();
+            let entries = Lookups::new(&published.entries);
+            let compiled = compile_through(&entries, service, &datacenter);
+            (compiled, entries.into_services())
+        };
+        *called.sources.lock() = Some(Sources {
+            datacenter,
+            services,
+        });
+
+        match compiled {
             Ok(Some(rules)) => self.put_in_force(rules, called).await,
             Ok(None) => {
                 called.resolved.store(None);
@@ -512,6 +549,8 @@ impl RulesWatch {
                     error = chain(&error),
                     "could not apply rules; keeping the previous ones"
                 );
+                // Any later change is the occasion for another attempt.
+                *called.sources.lock() = None;
                 return;
             }
         };
@@ -544,42 +583,4 @@ impl RulesWatch {
 
 fn names_datacenter(entry: &ConfigEntry) -> bool {
     matches!(entry, ConfigEntry::Resolver(resolver) if spill::names_datacenter(resolver))
-}
-
-/// Decodes the list of entries of a kind; none if it is empty.
-fn read_entries(response: &ApiResponse) -> Result<Option<Vec<ConfigEntry>>, Error> {
-    let listed: Vec<ConfigShown> = from_json(response)?;
-    let entries: Vec<ConfigEntry> = listed.into_iter().map(|listed| listed.entry).collect();
-    Ok((!entries.is_empty()).then_some(entries))
-}
-
-/// Reads the cache file; none if there is no usable one.
-async fn load(store: Option<Store>) -> Option<EntriesByKind> {
-    let store = store?;
-    // The task fails only if it panics, which is reported, or if the runtime shuts down.
-    let loaded = tokio::task::spawn_blocking(move || read_cache_file(&store));
-    match loaded.await.ok()? {
-        Ok(entries) => entries,
-        Err(error) => {
-            warn!(
-                error = chain(&*error),
-                "ignoring the cache file of the rules"
-            );
-            None
-        }
-    }
-}
-
-fn read_cache_file(store: &Store) -> Result<Option<EntriesByKind>, Cause> {
-    let Some(file) = store.load()? else {
-        return Ok(None);
-    };
-    Ok(Some(serde_json::from_slice(&file.body)?))
-}
-
-fn save(writer: &Writer, entries: &EntriesByKind) {
-    match serde_json::to_vec(entries) {
-        Ok(body) => writer.write(LastGood::now(Index(0), body.into())),
-        Err(error) => warn!(%error, "could not encode the rules for the cache file"),
-    }
 }

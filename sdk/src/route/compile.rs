@@ -16,7 +16,7 @@ use callboard_proto::spill::{self, Spill};
 
 use super::branch::Branch;
 use super::change::{HeaderChanges, Rewrite};
-use super::entries::Entries;
+use super::entries::{Entries, Lookups};
 use super::error::RuleError;
 use super::hash::Hashes;
 use super::matcher::Matcher;
@@ -68,6 +68,15 @@ pub fn compile(
     service: &str,
     datacenter: &str,
 ) -> Result<Option<Rules>, RuleError> {
+    compile_through(&Lookups::new(entries), service, datacenter)
+}
+
+/// As [`compile`]. Afterwards `entries` knows the services on which the result depends.
+pub(crate) fn compile_through(
+    entries: &Lookups<'_>,
+    service: &str,
+    datacenter: &str,
+) -> Result<Option<Rules>, RuleError> {
     if !affects_clients(entries, service) {
         return Ok(None);
     }
@@ -100,14 +109,14 @@ pub fn compile(
 
 /// Returns whether a service has an entry that its clients must follow. Of `service-defaults`, only
 /// the limit of connections is a rule.
-fn affects_clients(entries: &Entries, service: &str) -> bool {
+fn affects_clients(entries: &Lookups<'_>, service: &str) -> bool {
     entries.router(service).is_some()
         || entries.splitter(service).is_some()
         || entries.resolver(service).is_some()
         || connections_max(entries, service).is_some()
 }
 
-fn connections_max(entries: &Entries, service: &str) -> Option<u32> {
+fn connections_max(entries: &Lookups<'_>, service: &str) -> Option<u32> {
     let limit = entries.defaults(service)?.max_inbound_connections;
     (limit > 0).then_some(limit)
 }
@@ -147,7 +156,7 @@ fn algorithm(policy: &str) -> Result<Option<Algorithm>, RuleError> {
 }
 
 struct Compiler<'a> {
-    entries: &'a Entries,
+    entries: &'a Lookups<'a>,
     walk: Walk<'a>,
     datacenter: &'a str,
     targets: Vec<Target>,

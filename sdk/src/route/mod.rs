@@ -12,6 +12,7 @@ mod change;
 mod compile;
 mod conditions;
 mod entries;
+mod entry_changes;
 mod error;
 mod hash;
 pub(crate) mod limits;
@@ -27,6 +28,9 @@ mod tests;
 mod visit;
 
 pub use call_view::{CallView, SourceAddress};
+pub(crate) use compile::compile_through;
+pub(crate) use entries::Lookups;
+pub(crate) use entry_changes::EntryChanges;
 pub use error::RuleError;
 
 pub use self::{

@@ -5,42 +5,21 @@
 //! publishes the changes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_proto::Index;
 use callboard_proto::api::meta::ReadMeta;
 use callboard_proto::api::watched_entry::WatchedEntry;
-use callboard_proto::json::null_as_empty;
-use serde::Deserialize;
 
+use super::line_reader::{self, LineReader};
 use super::rows::watched_endpoint;
-use crate::endpoint::{Endpoint, HiddenBy};
-use crate::error::{Cause, Error};
-use crate::registry::{LineStream, encode};
-
-/// The server sends a line at least every ten seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(25);
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::registry::encode;
 
 /// Node and ID of an instance.
 pub(super) type Identity = (String, String);
 
-/// A line of the stream.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Line {
-    index: Index,
-    all: Option<Vec<WatchedEntry>>,
-    /// Comes with `all`, and holds until the next one.
-    missing_permission: Option<String>,
-    #[serde(default, deserialize_with = "null_as_empty")]
-    set: Vec<WatchedEntry>,
-    #[serde(default, deserialize_with = "null_as_empty")]
-    gone: Vec<Identity>,
-    known_leader: Option<bool>,
-    #[serde(default)]
-    last_contact: u64,
-}
+type Line = line_reader::Line<WatchedEntry, Identity>;
 
 /// The combined change of the lines that arrived together.
 pub(super) struct StreamedChange {
@@ -55,20 +34,15 @@ pub(super) struct StreamedChange {
 
 /// An open stream.
 pub(super) struct ChangeStream {
-    pub(super) lines: LineStream,
-    meta: ReadMeta,
-    /// The permission for lack of which rows are missing.
-    pub(super) hidden_by: Option<HiddenBy>,
+    pub(super) reader: LineReader,
     /// All rows as JSON, if they are kept for the cache file.
     cached_rows: Option<BTreeMap<Identity, Bytes>>,
 }
 
 impl ChangeStream {
-    pub(super) fn new(lines: LineStream, meta: ReadMeta, keeps_rows: bool) -> Self {
+    pub(super) fn new(reader: LineReader, keeps_rows: bool) -> Self {
         Self {
-            lines,
-            meta,
-            hidden_by: None,
+            reader,
             cached_rows: keeps_rows.then(BTreeMap::new),
         }
     }
@@ -78,56 +52,35 @@ impl ChangeStream {
     /// into one change.
     ///
     /// Returns `None` at the end of the stream. Fails if the stream breaks, stays silent for too
-    /// long, or has an invalid line. `operation` describes the watch in such errors.
-    pub(super) async fn next(&mut self, operation: &str) -> Result<Option<StreamedChange>, Error> {
-        let Ok(received) = tokio::time::timeout(SILENCE_MAX, self.lines.lines()).await else {
-            return Err(unusable(operation, format!("no line for {SILENCE_MAX:?}")));
-        };
-        let Some(lines) = received? else {
+    /// long, or has an invalid line.
+    pub(super) async fn next(&mut self) -> Result<Option<StreamedChange>, Error> {
+        let Some(received) = self.reader.receive().await? else {
             return Ok(None);
         };
+        let lines = self.reader.parse(&received)?;
 
         let mut change = StreamedChange {
-            meta: self.meta,
+            meta: self.reader.meta,
             is_full_list: false,
             upserts: Vec::new(),
             removed: Vec::new(),
             body: None,
         };
-        let lines = lines.split(|byte| *byte == b'\n');
-        for json in lines.filter(|json| !json.is_empty()) {
-            let line: Line =
-                serde_json::from_slice(json).map_err(|error| unusable(operation, error))?;
-            self.update_meta(&line);
+        for line in lines {
             change.add(&line);
             if let Some(rows) = &mut self.cached_rows {
-                apply_to_rows(rows, line, operation)?;
+                apply_to_rows(rows, line, &self.reader.operation)?;
             }
         }
-        change.meta = self.meta;
 
         // The cache file needs the full list, even after a delta. Keep-alive lines change nothing,
         // so they need no write.
         if let Some(rows) = &self.cached_rows
             && (change.is_full_list || !change.is_empty())
         {
-            change.body = Some(json_array(rows));
+            change.body = Some(json_array(rows.values()));
         }
         Ok(Some(change))
-    }
-
-    fn update_meta(&mut self, line: &Line) {
-        self.meta.index = line.index;
-        if line.all.is_some() {
-            self.hidden_by = line.missing_permission.as_deref().map(HiddenBy::named);
-        }
-        if let Some(known_leader) = line.known_leader {
-            self.meta.known_leader = known_leader;
-            self.meta.last_contact = Duration::from_millis(line.last_contact);
-        }
-
-        // A server learns of changes only from a leader.
-        self.meta.known_leader |= !line.set.is_empty() || !line.gone.is_empty();
     }
 }
 
@@ -165,18 +118,10 @@ fn has_identity(row: &Endpoint, (node, id): &Identity) -> bool {
     row.node() == node && row.id() == id
 }
 
-/// Builds the error for a response that cannot be used.
-pub(super) fn unusable(operation: &str, cause: impl Into<Cause>) -> Error {
-    Error::Answer {
-        doing: operation.to_owned(),
-        source: cause.into(),
-    }
-}
-
 /// Joins rows that are JSON already into one array.
-fn json_array(rows: &BTreeMap<Identity, Bytes>) -> Bytes {
+pub(crate) fn json_array<'a>(rows: impl Iterator<Item = &'a Bytes>) -> Bytes {
     let mut parts: Vec<&[u8]> = vec![b"["];
-    for (position, row) in rows.values().enumerate() {
+    for (position, row) in rows.enumerate() {
         if position > 0 {
             parts.push(b",");
         }
@@ -208,6 +153,10 @@ fn apply_to_rows(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use callboard_proto::Index;
+
     use super::*;
 
     fn change(lines: &[&str]) -> (bool, Vec<String>, Vec<String>) {

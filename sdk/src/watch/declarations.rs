@@ -1,7 +1,6 @@
 //! What services declare about their ports in `service-defaults`. Both callers and the ports of the
 //! mesh read it; `call::rules_watch` keeps it current and cached.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -11,8 +10,8 @@ use crate::route::Entries;
 /// The config entries as last published.
 #[derive(Debug, Default)]
 pub(crate) struct PublishedEntries {
-    pub(crate) entries: Arc<Entries>,
-    /// How often entries were published; 0 before the registry's first response.
+    pub(crate) entries: Entries,
+    /// Increases with each change of `service-defaults`; 0 before the registry's first response.
     pub(crate) version: u64,
 }
 

@@ -18,8 +18,11 @@ use tracing::debug;
 use twox_hash::XxHash3_64;
 
 use super::blocking_query::{BlockingQuery, BlockingQuerySettings, Reply, Step};
+use super::line_reader::{LineReader, unusable};
 use crate::error::{Error, chain};
-use crate::registry::{Api, ApiResponse, RegistryHandle, decode, response_meta};
+use crate::registry::{
+    Api, ApiResponse, QueryResponse, RegistryHandle, decode, read_meta, response_meta,
+};
 use crate::token_bucket::TokenBucket;
 
 /// How long to wait after the registry refused a query: the reason rarely disappears without a
@@ -47,6 +50,9 @@ pub(crate) enum Update<T> {
 /// Decodes a response; none when it contains no value.
 type ReadResponse<T> = Box<dyn Fn(&ApiResponse) -> Result<Option<T>, Error> + Send + Sync>;
 
+/// Decodes lines that have arrived together; none when they leave no value.
+type ReadLines<T> = fn(&mut LineReader, &[u8]) -> Result<Option<T>, Error>;
+
 /// A usable response.
 struct Fetched<T> {
     /// None if the value does not exist.
@@ -73,6 +79,9 @@ pub(crate) struct QueryLoop<T> {
     modified: Option<fn(&T) -> Index>,
     // The pause after a response without an index, if such responses are accepted.
     poll_interval: Option<Duration>,
+    // Set if the loop asks for change streams.
+    read_lines: Option<ReadLines<T>>,
+    stream: Option<Box<LineReader>>,
 }
 
 impl QueryLoop<serde_json::Value> {
@@ -114,6 +123,8 @@ impl<T> QueryLoop<T> {
             read: Box::new(read),
             modified: None,
             poll_interval: None,
+            read_lines: None,
+            stream: None,
         }
     }
 
@@ -142,6 +153,15 @@ impl<T> QueryLoop<T> {
     pub(crate) fn polling(self, pause: Duration) -> Self {
         Self {
             poll_interval: Some(pause),
+            ..self
+        }
+    }
+
+    /// Waits for changes by a stream, where the server has one. An update may then hold only what
+    /// differs from those before it.
+    pub(super) fn streamed(self, read_lines: ReadLines<T>) -> Self {
+        Self {
+            read_lines: Some(read_lines),
             ..self
         }
     }
@@ -240,8 +260,19 @@ impl<T> QueryLoop<T> {
     }
 
     /// Sends the next query.
-    async fn send(&self) -> Result<Fetched<T>, Error> {
+    async fn send(&mut self) -> Result<Fetched<T>, Error> {
         let options = read_options(&self.query);
+
+        // After lines that were not accepted, the next query does not wait. That closes the stream,
+        // whose later lines would build on them.
+        let stream = self.stream.take();
+        if let Some(read_lines) = self.read_lines
+            && options.index.is_some()
+        {
+            // Boxed, so that loops without streams have a small state.
+            return Box::pin(self.follow(stream, read_lines, &options)).await;
+        }
+
         let fetched = self.read_once(&options).await?;
 
         // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more,
@@ -263,9 +294,64 @@ impl<T> QueryLoop<T> {
         Ok(fetched)
     }
 
+    /// Reads the next lines of the open stream, or asks for a new one.
+    async fn follow(
+        &mut self,
+        open: Option<Box<LineReader>>,
+        read_lines: ReadLines<T>,
+        options: &ReadOptions,
+    ) -> Result<Fetched<T>, Error> {
+        if let Some(stream) = open
+            && let Some(fetched) = self.read_stream(stream, read_lines).await?
+        {
+            return Ok(fetched);
+        }
+
+        let lines = match self.api.follow(&self.path, options).await? {
+            QueryResponse::Stream(lines) => lines,
+            // A server without change streams has treated the request as a blocking query.
+            QueryResponse::Complete(response) => return self.decode(response),
+        };
+        let doing = self.doing();
+        let meta = read_meta(&doing, |name| lines.header(name))?;
+        let stream = Box::new(LineReader::new(lines, meta, &doing));
+        let first = self.read_stream(stream, read_lines).await?;
+        first.ok_or_else(|| unusable(&doing, "the stream ended without a line"))
+    }
+
+    /// Waits for lines, and keeps the stream for the next round; `None` if it has ended.
+    async fn read_stream(
+        &mut self,
+        mut stream: Box<LineReader>,
+        read_lines: ReadLines<T>,
+    ) -> Result<Option<Fetched<T>>, Error> {
+        let Some(received) = stream.receive().await? else {
+            return Ok(None);
+        };
+        let value = read_lines(&mut stream, &received)?;
+
+        let fetched = Fetched {
+            value,
+            meta: stream.meta,
+            body_hash: XxHash3_64::oneshot(&received),
+            is_filtered: stream.hidden_by.is_some(),
+        };
+        self.stream = stream.stays_open(&self.api).then_some(stream);
+        Ok(Some(fetched))
+    }
+
     async fn read_once(&self, options: &ReadOptions) -> Result<Fetched<T>, Error> {
         let response = self.api.read_for_watch(&self.path, options).await?;
-        let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
+        self.decode(response)
+    }
+
+    /// Describes the query in errors.
+    fn doing(&self) -> String {
+        format!("GET {}", self.path.split('?').next().unwrap_or(&self.path))
+    }
+
+    fn decode(&self, response: ApiResponse) -> Result<Fetched<T>, Error> {
+        let doing = self.doing();
         let has_index = response.header(meta::INDEX).is_some();
         let is_filtered = response.header(meta::FILTERED_BY_ACLS) == Some("true");
 

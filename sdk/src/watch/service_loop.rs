@@ -20,9 +20,10 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::blocking_query::{BlockingQuery, Reply, Step};
-use super::change_stream::{ChangeStream, Identity, unusable};
+use super::change_stream::{ChangeStream, Identity};
 use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
+use super::line_reader::{LineReader, unusable};
 use super::lineage::Lineage;
 use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision, is_callable};
 use super::prepared_query;
@@ -488,20 +489,12 @@ impl ServiceLoop {
     /// response with a line for each change. Without one, asks for a new stream; a server that has
     /// no streams, such as Consul, treats that as a blocking query.
     async fn next_change(&mut self, query: &BlockingQuery) -> Result<ServiceUpdate, Error> {
-        let operation = self.operation();
-
         // Take the stream out of `self`, so that an early return with an error drops and closes it.
         if let Some(mut stream) = self.changes.take()
-            && let Some(change) = stream.next(&operation).await?
+            && let Some(change) = stream.next().await?
         {
-            // A server without a leader learns of no changes, so close its stream if there is
-            // another server. `record_leaderless` lowers the server's rank, and returns whether
-            // there is one.
-            let transport = &self.registry.api().transport;
-            let stays_open =
-                change.meta.known_leader || !transport.record_leaderless(&stream.lines);
-            let hidden_by = stream.hidden_by;
-            if stays_open {
+            let hidden_by = stream.reader.hidden_by;
+            if stream.reader.stays_open(self.registry.api()) {
                 self.changes = Some(stream);
             }
 
@@ -523,7 +516,7 @@ impl ServiceLoop {
         }
 
         // There is no stream at the start, and after the server has ended one or lost its leader.
-        self.open_stream(query, &operation).await
+        self.open_stream(query, &self.operation()).await
     }
 
     /// Asks for a change stream, and returns the complete rows with which it begins.
@@ -542,12 +535,12 @@ impl ServiceLoop {
         let meta = read_meta(operation, |name| lines.header(name))?;
         let lineage = Lineage::read(|name| lines.header(name));
         let keeps_rows = self.writer.is_some();
-        let mut stream = ChangeStream::new(lines, meta, keeps_rows);
-        let Some(first) = stream.next(operation).await? else {
+        let mut stream = ChangeStream::new(LineReader::new(lines, meta, operation), keeps_rows);
+        let Some(first) = stream.next().await? else {
             return Err(unusable(operation, "the stream ended without a line"));
         };
 
-        let hidden_by = stream.hidden_by;
+        let hidden_by = stream.reader.hidden_by;
         self.changes = Some(stream);
         Ok(ServiceUpdate {
             meta: first.meta,

@@ -284,6 +284,35 @@ fn split(v1: f64, v2: f64) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_entries_on_the_way_of_a_call_replace_its_rules() {
+    let redirect = |name: &str, to: &str| json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": to}});
+    let world = World::start();
+    for service in ["web", "api", "db"] {
+        world.add(service, service, "v1");
+    }
+    world.put(redirect("web", "api"));
+    let (client, web) = world.web().await;
+    let other = world.caller(&client, "other");
+    let skipped = || match web.rules() {
+        Some(RulesState::Followed(skipped)) => skipped,
+        state => panic!("{state:?}"),
+    };
+
+    let before = skipped();
+    world.put(redirect("other", "db"));
+    while !matches!(other.rules(), Some(RulesState::Followed(_))) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert!(Arc::ptr_eq(&before, &skipped()), "compiled again");
+
+    // The target had no entry when the rules were compiled.
+    world.put(redirect("API", "db"));
+    until(&web, |text| text.starts_with("db")).await;
+    world.remove("service-resolver", "API");
+    until(&web, |text| text.starts_with("api")).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_early_call_waits_for_the_first_snapshot() {
     let world = World::start();
     world.add("web", "one", "v1");
