@@ -61,6 +61,7 @@ pub mod node;
 pub mod port;
 pub mod problems;
 pub mod process;
+pub mod samples;
 pub mod sdk_project;
 pub mod seed;
 pub mod servers;

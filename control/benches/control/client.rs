@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -17,6 +18,8 @@ const ANSWER_MAX: usize = 16 << 20;
 pub(crate) struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
+    /// The headers of every request, each with the end of its line.
+    headers: String,
 }
 
 /// A response.
@@ -28,6 +31,15 @@ pub(crate) struct Reply<'a> {
     pub(crate) body: &'a [u8],
 }
 
+impl Reply<'_> {
+    /// Fails unless the status is 200.
+    pub(crate) fn ok(self) -> Result<Self> {
+        let text = String::from_utf8_lossy;
+        ensure!(self.status == 200, "{}: {}", self.status, text(self.body));
+        Ok(self)
+    }
+}
+
 impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Connection> {
         let stream = TcpStream::connect(address).await?;
@@ -35,17 +47,46 @@ impl Connection {
         Ok(Connection {
             stream,
             buffer: Vec::new(),
+            headers: "Host: bench\r\n".to_owned(),
         })
     }
 
+    pub(crate) fn with_token(mut self, secret: &str) -> Connection {
+        self.headers += &format!("X-Consul-Token: {secret}\r\n");
+        self
+    }
+
     pub(crate) async fn get(&mut self, path: &str) -> Result<Reply<'_>> {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n");
-        self.exchange(request.as_bytes()).await
+        self.send(path).await?;
+        self.answer().await
     }
 
     pub(crate) async fn put(&mut self, path: &str, body: &str) -> Result<Reply<'_>> {
+        self.with_body("PUT", path, body).await
+    }
+
+    pub(crate) async fn put_json(&mut self, path: &str, body: &Value) -> Result<Value> {
+        self.send_json("PUT", path, body).await
+    }
+
+    /// Sends a request that must succeed, and returns the JSON of its response; null without a body.
+    pub(crate) async fn send_json(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value> {
+        let reply = self.with_body(method, path, &body.to_string()).await?;
+        match reply.ok().with_context(|| format!("{method} {path}"))?.body {
+            [] => Ok(Value::Null),
+            json => Ok(serde_json::from_slice(json)?),
+        }
+    }
+
+    async fn with_body(&mut self, method: &str, path: &str, body: &str) -> Result<Reply<'_>> {
         let request = format!(
-            "PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\n{}Content-Length: {}\r\n\r\n{body}",
+            self.headers,
             body.len()
         );
         self.exchange(request.as_bytes()).await
@@ -86,7 +127,7 @@ impl Connection {
 
     /// Sends a request; [`Self::answer`] reads the response later.
     pub(crate) async fn send(&mut self, path: &str) -> Result<()> {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\n{}\r\n", self.headers);
         Ok(self.stream.write_all(request.as_bytes()).await?)
     }
 

@@ -27,16 +27,12 @@ const WRITERS: [usize; 3] = [1, 16, 64];
 const SETTLE: Duration = Duration::from_secs(2);
 
 /// The rounds of one figure: those of the control node, and those of Consul.
-type Figure = [Vec<f64>; 2];
+pub(crate) type Figure = [Vec<f64>; 2];
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     program("wrk", "wrk")?;
     program("dnsperf", "dnsperf")?;
-    ensure!(
-        CONSUL.is_installed(),
-        "Consul is missing; run cargo verify install"
-    );
-    let programs = [PathBuf::from(PROGRAM), CONSUL.program()];
+    let programs = programs()?;
 
     start_and_memory(table, effort, &programs).await?;
 
@@ -54,6 +50,23 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         writes(table, effort, &clusters).await?;
     }
     Ok(())
+}
+
+/// Starts a control node and a server of Consul.
+pub(crate) async fn start_both() -> Result<[Node; 2]> {
+    let [ours, theirs] = programs()?;
+    Ok([
+        Node::start_program(&ours).await?,
+        Node::start_program(&theirs).await?,
+    ])
+}
+
+fn programs() -> Result<[PathBuf; 2]> {
+    ensure!(
+        CONSUL.is_installed(),
+        "Consul is missing; run cargo verify install"
+    );
+    Ok([PathBuf::from(PROGRAM), CONSUL.program()])
 }
 
 fn add(table: &mut Table, name: &str, unit: &'static str, [ours, theirs]: Figure) {

@@ -1,6 +1,6 @@
 //! etcd for comparison: a process for each member, and a client for its protocol, gRPC over HTTP/2.
 //!
-//! The client is as simple as the one for HTTP/1.1: it encodes two protobuf fields by hand, and
+//! The client is as simple as the one for HTTP/1.1: it encodes a few protobuf fields by hand, and
 //! uses eight connections with many concurrent requests each, as etcd's own benchmark recommends.
 
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use h2::client::SendRequest;
 use http::{Request, Uri};
+use prost::encoding::{WireType, encode_key, encode_varint, uint64};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -132,7 +133,8 @@ impl Etcd {
 #[derive(Clone)]
 pub(crate) struct Channel {
     requests: SendRequest<Bytes>,
-    uri: Uri,
+    put_uri: Uri,
+    lease_uri: Uri,
 }
 
 impl Channel {
@@ -149,19 +151,37 @@ impl Channel {
         });
         Ok(Channel {
             requests,
-            uri: format!("http://{address}/etcdserverpb.KV/Put").parse()?,
+            put_uri: format!("http://{address}/etcdserverpb.KV/Put").parse()?,
+            lease_uri: format!("http://{address}/etcdserverpb.Lease/LeaseGrant").parse()?,
         })
     }
 
     /// Writes a key and waits until etcd confirms that it is durable.
     pub(crate) async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        let request = Request::post(self.uri.clone())
+        self.call(self.put_uri.clone(), &put_request(key, value))
+            .await
+    }
+
+    /// Creates a lease of an hour with this id, and writes a key that ends with it.
+    pub(crate) async fn put_leased(&mut self, key: &[u8], value: &[u8], lease: u64) -> Result<()> {
+        let mut grant = Vec::new();
+        uint64::encode(1, &3600, &mut grant);
+        uint64::encode(2, &lease, &mut grant);
+        self.call(self.lease_uri.clone(), &grant).await?;
+
+        let mut put = put_request(key, value);
+        uint64::encode(3, &lease, &mut put);
+        self.call(self.put_uri.clone(), &put).await
+    }
+
+    async fn call(&mut self, uri: Uri, message: &[u8]) -> Result<()> {
+        let request = Request::post(uri)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(())?;
         self.requests = self.requests.clone().ready().await?;
         let (response, mut body) = self.requests.send_request(request, false)?;
-        body.send_data(message(key, value), true)?;
+        body.send_data(grpc_frame(message), true)?;
         let mut answer = response.await?.into_body();
         while let Some(piece) = answer.data().await {
             let length = piece?.len();
@@ -179,22 +199,21 @@ impl Channel {
     }
 }
 
-/// Encodes a gRPC frame with a `PutRequest`: field 1 is the key, field 2 the value.
-fn message(key: &[u8], value: &[u8]) -> Bytes {
-    let mut fields = BytesMut::with_capacity(key.len() + value.len() + 16);
-    for (tag, bytes) in [(0x0a, key), (0x12, value)] {
-        fields.put_u8(tag);
-        let mut length = bytes.len();
-        while length >= 0x80 {
-            fields.put_u8(length as u8 | 0x80);
-            length >>= 7;
-        }
-        fields.put_u8(length as u8);
+/// Encodes a `PutRequest`: field 1 is the key, field 2 the value.
+fn put_request(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut fields = Vec::with_capacity(key.len() + value.len() + 16);
+    for (tag, bytes) in [(1, key), (2, value)] {
+        encode_key(tag, WireType::LengthDelimited, &mut fields);
+        encode_varint(bytes.len() as u64, &mut fields);
         fields.put_slice(bytes);
     }
-    let mut frame = BytesMut::with_capacity(fields.len() + 5);
+    fields
+}
+
+fn grpc_frame(message: &[u8]) -> Bytes {
+    let mut frame = BytesMut::with_capacity(message.len() + 5);
     frame.put_u8(0);
-    frame.put_u32(fields.len() as u32);
-    frame.put_slice(&fields);
+    frame.put_u32(message.len() as u32);
+    frame.put_slice(message);
     frame.freeze()
 }

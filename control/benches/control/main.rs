@@ -28,12 +28,15 @@ mod puts;
 mod reads;
 mod registrations;
 mod restart;
+mod rules;
 mod scale;
 mod scale_watchers;
 mod sidecar;
 mod streams;
 mod table;
+mod tables;
 mod traffic;
+mod waking;
 mod watchers;
 mod xds;
 
@@ -50,10 +53,10 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 23] = [
+const PARTS: [&str; 26] = [
     "kv", "kv3", "history", "key", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
     "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth", "consul", "outage",
-    "traffic", "full",
+    "traffic", "full", "waking", "tables", "rules",
 ];
 
 /// Returns the effort and the parts that the command line names.
@@ -141,7 +144,7 @@ fn main() -> Result<()> {
         runtime.block_on(reads::dns(&mut table, effort))?;
     }
     if wants("memory") {
-        runtime.block_on(memory::measure(&mut table))?;
+        runtime.block_on(memory::measure(&mut table, effort))?;
     }
     if wants("restart") {
         runtime.block_on(restart::measure(&mut table, effort))?;
@@ -157,6 +160,15 @@ fn main() -> Result<()> {
     }
     if wants("consul") {
         runtime.block_on(consul::measure(&mut table, effort))?;
+    }
+    if wants("waking") {
+        runtime.block_on(waking::measure(&mut table, effort))?;
+    }
+    if wants("tables") {
+        runtime.block_on(tables::measure(&mut table, effort))?;
+    }
+    if wants("rules") {
+        runtime.block_on(rules::measure(&mut table, effort))?;
     }
     if wants("outage") {
         runtime.block_on(outage::measure(&mut table, effort))?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use callboard_tests::member::GOSSIP_KEY;
+use callboard_tests::node::MANAGEMENT;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
 use tempfile::TempDir;
@@ -37,6 +38,7 @@ pub(crate) struct Node {
     program: PathBuf,
     config: PathBuf,
     dir: TempDir,
+    is_guarded: bool,
 }
 
 impl Node {
@@ -50,6 +52,17 @@ impl Node {
     pub(crate) async fn without_history() -> Result<Node> {
         let role = r#""node_name": "bench", "bootstrap": true, "history": {"enabled": false}"#;
         let mut node = Node::spawn(Path::new(PROGRAM), role, free_port())?;
+        node.wait_until_serving().await?;
+        Ok(node)
+    }
+
+    /// The same with access control, which denies by default.
+    pub(crate) async fn guarded() -> Result<Node> {
+        let tokens = serde_json::json!({"initial_management": MANAGEMENT});
+        let acl = format!(r#"{{"enabled": true, "default_policy": "deny", "tokens": {tokens}}}"#);
+        let role = format!(r#""node_name": "bench", "bootstrap": true, "acl": {acl}"#);
+        let mut node = Node::spawn(Path::new(PROGRAM), &role, free_port())?;
+        node.is_guarded = true;
         node.wait_until_serving().await?;
         Ok(node)
     }
@@ -143,6 +156,17 @@ impl Node {
             program: program.to_owned(),
             config,
             dir,
+            is_guarded: false,
+        })
+    }
+
+    /// Opens a connection whose requests have all permissions.
+    pub(crate) async fn connect(&self) -> Result<Connection> {
+        let connection = Connection::open(self.http).await?;
+        Ok(if self.is_guarded {
+            connection.with_token(MANAGEMENT)
+        } else {
+            connection
         })
     }
 
@@ -151,7 +175,7 @@ impl Node {
         let begun = Instant::now();
         loop {
             // Without a leader, Consul holds a read and tries it again after a random pause.
-            if let Ok(mut connection) = Connection::open(self.http).await
+            if let Ok(mut connection) = self.connect().await
                 && let Ok(leader) = connection.get("/v1/status/leader").await
                 && leader.body.trim_ascii() != b"\"\""
                 && let Ok(reply) = connection.get("/v1/kv/?keys&separator=/").await

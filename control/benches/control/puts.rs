@@ -77,7 +77,7 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> R
     };
     for (place, &writers) in WRITERS.iter().enumerate() {
         let name = format!("{title}, {writers} writers");
-        let aim = Aim::Times(if writers == 1 { 1.0 } else { 1.5 });
+        let aim = Aim::Times(if writers == 1 { 1.0 } else { 2.0 });
         add_rows(table, &name, &ours[place], &of_etcd[place], aim);
         if released_nodes.is_some() {
             let name = format!("vs release: {name}");

@@ -13,8 +13,8 @@ use crate::client::Connection;
 use crate::node::{Node, released};
 use crate::table::{Aim, Table};
 
-const CONNECTIONS: usize = 16;
-const INSTANCES: usize = 10_000;
+pub(crate) const CONNECTIONS: usize = 16;
+pub(crate) const INSTANCES: usize = 10_000;
 const SERVICES: usize = 1000;
 
 /// Requests per second, and the node's CPU time for one in microseconds.
@@ -60,26 +60,34 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     Ok(())
 }
 
+/// The service and the id of an instance. Consecutive ones are far apart in the tables.
+pub(crate) fn names(number: usize) -> (String, String) {
+    let service = format!("s{}", number % SERVICES);
+    let id = format!("{service}-{}", number / SERVICES);
+    (service, id)
+}
+
 /// Registers all instances, and then sends a heartbeat for each.
 async fn round(node: Node, query: &'static str) -> Result<[Cost; 2]> {
-    // Named after their services, so that consecutive ones are far apart in the tables.
-    let name = |number: usize| format!("s{}-{}", number % SERVICES, number / SERVICES);
+    let beat = move |number| {
+        let (_, id) = names(number);
+        let path = format!("/v1/agent/check/pass/service:{id}{query}");
+        (path, String::new())
+    };
+    Ok([register_all(&node, query).await?, send(&node, beat).await?])
+}
+
+/// Registers all instances, each with a TTL check.
+pub(crate) async fn register_all(node: &Node, query: &'static str) -> Result<Cost> {
     let register = move |number: usize| {
-        let id = name(number);
-        let service = number % SERVICES;
+        let (service, id) = names(number);
         let check = r#"{"TTL": "1h", "Status": "passing"}"#;
         let body = format!(
-            r#"{{"ID": "{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {number}, "Check": {check}}}"#
+            r#"{{"ID": "{id}", "Name": "{service}", "Address": "127.0.0.1", "Port": {number}, "Check": {check}}}"#
         );
         (format!("/v1/agent/service/register{query}"), body)
     };
-    let beat = move |number| {
-        (
-            format!("/v1/agent/check/pass/service:{}{query}", name(number)),
-            String::new(),
-        )
-    };
-    Ok([send(&node, register).await?, send(&node, beat).await?])
+    send(node, register).await
 }
 
 /// Sends path and body of each instance.

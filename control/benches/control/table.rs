@@ -87,6 +87,8 @@ impl fmt::Display for Table {
             let other = median(&row.beside);
             let (beside, ratio) = if row.beside.is_empty() {
                 (String::new(), String::new())
+            } else if other == 0.0 {
+                (figure(other), String::new())
             } else {
                 (figure(other), format!("{:.2}x", ours / other))
             };

@@ -125,9 +125,9 @@ pub(crate) async fn ask(watchers: Vec<Connection>, index: u64) -> Result<Vec<Con
 }
 
 /// Waits until the node reports this number of blocked readers.
-async fn await_waiters(connection: &mut Connection, wanted: usize) -> Result<()> {
+pub(crate) async fn await_waiters(connection: &mut Connection, wanted: usize) -> Result<()> {
     loop {
-        let reply = connection.get("/metrics").await?;
+        let reply = connection.get("/metrics").await?.ok()?;
         let text = String::from_utf8_lossy(reply.body);
         let waiting = text
             .lines()

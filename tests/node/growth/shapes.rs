@@ -1,11 +1,9 @@
-//! Cases that grow by themselves: the files of a command, the rows that a request names, and the
-//! tokens of watchers.
+//! Cases that grow by themselves: the files of a command, and the rows that a request names.
 
-use std::thread;
 use std::time::Duration;
 
-use callboard_tests::http::Connection;
-use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::node::Node;
+use callboard_tests::samples::{split_services, with_check};
 use serde_json::{Value, json};
 
 use super::commands::{guarded_node, run};
@@ -28,21 +26,9 @@ fn with_file(node: &Node, line: &str, content: &Value) -> Cost {
     cost
 }
 
-/// A resolver and a splitter for each service, of which the splitters also lead to a common one.
 fn config_apply(services: usize) -> Cost {
-    let mut entries =
-        vec![json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})];
-    for name in (0..services).map(|number| format!("s{number}")) {
-        let splits = json!([
-            {"Weight": 90, "ServiceSubset": "v1"},
-            {"Weight": 10, "Service": "common"},
-        ]);
-        entries.extend([
-            json!({"Kind": "service-resolver", "Name": name, "Subsets": {"v1": {}}}),
-            json!({"Kind": "service-splitter", "Name": name, "Splits": splits}),
-        ]);
-    }
-    with_file(&guarded_node(), "config apply ./", &entries.into())
+    let entries = split_services(services).into();
+    with_file(&guarded_node(), "config apply ./", &entries)
 }
 
 /// The intentions of each service, of which only those of the first are new.
@@ -109,17 +95,6 @@ fn no_critical_check(services: usize) -> Cost {
     })
 }
 
-/// The registration of an instance whose passing check has a number as its output.
-fn with_check(node: &str, service: &str, output: usize) -> Value {
-    json!({
-        "Node": node, "Address": "192.0.2.1", "Service": {"Service": service, "Port": 80},
-        "Check": {
-            "CheckID": "up", "Name": "up", "ServiceID": service, "Status": "passing",
-            "Output": output.to_string(),
-        },
-    })
-}
-
 fn assert_linear(name: &str, cost: impl Fn(usize) -> Cost) {
     let costs = SIZES.map(|size| vec![(name.to_owned(), cost(size))]);
     judge(costs, WHOLE, Duration::from_millis(1));
@@ -158,58 +133,4 @@ fn long_an_intention_costs_no_more_than_its_entry() {
 #[ignore = "measures CPU time: cargo verify long growth"]
 fn long_a_read_of_critical_checks_does_not_cost_the_others() {
     assert_linear("health/state/critical without a result", no_critical_check);
-}
-
-/// The lowest CPU time of one change of `web` while a blocking query waits with each token.
-fn change_for_watchers(node: &Node, tokens: &[&str], first_output: usize) -> Duration {
-    const PATH: &str = "/v1/health/service/web";
-    let mut writer = Writer::open(node.http);
-    let open = |_| Connection::open(node.http.address).expect("the node listens");
-    let mut connections: Vec<Connection> = tokens.iter().map(open).collect();
-
-    let costs = (first_output..first_output + 5).map(|output| {
-        let index = node.http.with_token(MANAGEMENT).get(PATH).index();
-        // Asking counts too, because a client asks again after each response.
-        let ((), cpu) = cpu_of(node, || {
-            for (connection, token) in connections.iter_mut().zip(tokens) {
-                let head = format!("GET {PATH}?index={index} HTTP/1.1\r\nHost: localhost\r\n");
-                let request = format!("{head}X-Consul-Token: {token}\r\n\r\n");
-                connection.send(request.as_bytes()).expect("the node reads");
-            }
-            node.until_waiters(u32::try_from(tokens.len()).expect("few"));
-            writer.put("/v1/catalog/register", &with_check("m0", "web", output));
-            thread::scope(|scope| {
-                for connection in &mut connections {
-                    scope.spawn(|| connection.reply("GET").expect("the query ends").ok());
-                }
-            });
-        });
-        cpu
-    });
-    costs.min().expect("there are rounds")
-}
-
-#[test]
-#[ignore = "measures CPU time: cargo verify long growth"]
-fn long_watchers_with_a_token_each_cost_about_as_much_as_with_one() {
-    let node = guarded_node();
-    let mut writer = Writer::open(node.http);
-    for number in 0..172 {
-        let instance = with_check(&format!("m{number}"), "web", 0);
-        writer.put("/v1/catalog/register", &instance);
-    }
-    let tokens: Vec<Value> = (0..100)
-        .map(|number| json!({"ServiceIdentities": [{"ServiceName": format!("s{number}")}]}))
-        .map(|token| writer.put("/v1/acl/token", &token))
-        .collect();
-    let secrets = tokens.iter().filter_map(|token| token["SecretID"].as_str());
-    let secrets: Vec<&str> = secrets.collect();
-
-    let with_one = change_for_watchers(&node, &[secrets[0]; 100], 1);
-    let with_many = change_for_watchers(&node, &secrets, 11);
-    println!(
-        "a change among 172 instances for 100 blocking queries: {with_one:.1?} with one token, \
-         {with_many:.1?} with a token each"
-    );
-    assert!(with_many < with_one * 2);
 }
