@@ -49,13 +49,13 @@ async fn config_apply(table: &mut Table, effort: Effort, count: usize) -> Result
     let directory = folder()?;
     let file = directory.path().join("all.json");
     std::fs::write(&file, serde_json::to_vec(&entries)?)?;
-    let file = file.to_str().context("the path is not UTF-8")?;
+    let path = directory.path().to_str().context("the path is not UTF-8")?;
 
     let mut times = Figure::default();
     for _ in 0..effort.rounds {
         let [ours, theirs] = consul::start_both().await?;
         let address = ours.http.to_string();
-        let arguments = ["config", "apply", "-http-addr", &address, file];
+        let arguments = ["config", "apply", "-http-addr", &address, path];
         times[0].push(time(needs::output(PROGRAM, &arguments)).await?);
 
         let mut writer = Connection::open(theirs.http).await?;
