@@ -1,6 +1,7 @@
 //! Seeded mixes of releases, aborts, deployments in place, rule writes, restores and elections.
 
 use callboard_proto::config_entry::EntryKind;
+use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, NodeName};
 use callboard_registry::{
     CHAIN_KINDS, ChangedTopics, Command, Outcome, Piece, Registry, RestoreCommand, Topic,
@@ -99,7 +100,7 @@ impl World {
                 continue;
             };
             for row in before.iter().chain(&after) {
-                let name = row.entry.name().to_ascii_lowercase().into();
+                let name: Text = row.entry.name().to_ascii_lowercase().into();
                 let is_same = before.contains(row) && after.contains(row);
                 assert!(is_same || named.contains(&name), "{kind} {name}");
             }

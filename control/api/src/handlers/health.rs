@@ -237,7 +237,8 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
 /// Instances are listed by the folded name of their node, and then by id. The name as it is shown
 /// comes last, because a node may leave and return in another case.
 fn instance_key(node_and_id: &[&str]) -> String {
-    let (node, id) = (node_and_id[0], node_and_id[1]);
+    let node = node_and_id[0];
+    let id = node_and_id[1];
     // No name has a control character, so a name comes before those that begin with it.
     let mut key = [node, id, node].join("\0");
     key[..node.len()].make_ascii_lowercase();
