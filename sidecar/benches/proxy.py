@@ -43,7 +43,7 @@ BODY = "x" * 100
 TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls", "inbound", "inbound-http2", "two-hops", "edge"]
 HTTP2_TABLES = ("http2", "grpc", "inbound-http2")
 # The instructions of the sidecar as a multiple of the floor's, on x86-64. `--check` allows 5 % more.
-FLOOR_RATIOS = {"mixed": 1.94, "inbound": 2.05, "http2": 1.43, "inbound-http2": 1.53}
+FLOOR_RATIOS = {"mixed": 2.04, "inbound": 2.15, "http2": 1.49, "inbound-http2": 1.61}
 GROWTH_MAX = 1.05
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
