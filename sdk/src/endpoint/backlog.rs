@@ -329,8 +329,8 @@ mod tests {
     fn after_losses(clients: &[u8]) -> Backlog {
         let backlog = Backlog::default();
         backlog.answered(PATIENCE_US / 10, 1);
-        for (nth, number) in (0..).zip(clients).rev() {
-            backlog.lost(client(*number), PATIENCE_US, SECOND - nth * 50_000);
+        for (nth, number) in (0..).zip(clients) {
+            backlog.lost(client(*number), PATIENCE_US, SECOND * 4 / 5 + nth * 50_000);
         }
         backlog
     }
