@@ -44,7 +44,7 @@ pub(crate) fn build() -> Outcome {
         .iter()
         .map(|page| page.replace(".md", ".html"))
         .chain(["index.html".to_owned()]);
-    all(built.map(|page| complete_links(&book, Path::new(&page))))?;
+    all(built.map(|page| complete_links(&book, &pages, Path::new(&page))))?;
 
     println!("   open {}", book.join("index.html").display());
     Ok(())
@@ -91,7 +91,7 @@ fn stage(staging: &Path, pages: &[&str], summary: &str) -> io::Result<()> {
 }
 
 /// Checks the links and images of a built page, and adds the files that they need to the book.
-fn complete_links(book: &Path, page: &Path) -> Result<(), String> {
+fn complete_links(book: &Path, pages: &[&str], page: &Path) -> Result<(), String> {
     let failed = |problem: String| format!("{}: {problem}", page.display());
     let mut html =
         fs::read_to_string(book.join(page)).map_err(|error| failed(error.to_string()))?;
@@ -102,6 +102,16 @@ fn complete_links(book: &Path, page: &Path) -> Result<(), String> {
             page.to_owned()
         } else {
             manual::resolve(page, file)
+        };
+
+        // mdBook renames every link to Markdown, also one to a file that is no page of the manual.
+        let source = target.with_extension("md");
+        let is_outside =
+            file.ends_with(".html") && !pages.iter().any(|page| source == Path::new(page));
+        let (file, target) = if is_outside {
+            (file.replace(".html", ".md"), source)
+        } else {
+            (file.to_owned(), target)
         };
 
         let completed = match target.extension().and_then(|extension| extension.to_str()) {
