@@ -165,3 +165,21 @@ fn the_console_hides_what_the_catalog_hides() {
         );
     }
 }
+
+#[test]
+fn a_hidden_instance_or_check_does_not_give_away_its_node() {
+    let world = with_secret_output();
+    let blind = world.token(WEB);
+    let reader = world.token(&format!(r#"{WEB} service "db" {{ policy = "read" }}"#));
+    let nodes_with = |token: &str, id: &str| {
+        let path = format!("/v1/internal/ui/nodes?id={id}");
+        let nodes = world.ask(Some(token), "GET", &path, "").ok().json();
+        nodes.as_array().unwrap().len()
+    };
+
+    for id in ["db", "db-ttl"] {
+        assert_eq!(nodes_with(&reader, id), 1, "{id}");
+        assert_eq!(nodes_with(&blind, id), 0, "{id}");
+    }
+    assert_eq!(nodes_with(&reader, "none"), 0);
+}

@@ -18,16 +18,16 @@ use crate::query::{Answer, Query};
 use crate::read::row_filter::{can_read_check, can_read_instance, can_read_node, node_name};
 use crate::request::call::Call;
 use crate::response::reply::Failure;
-use crate::route::schema::*;
+use crate::route::schema::{self, *};
 use crate::route::{Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     query(
         "/v1/internal/ui/nodes",
         "List nodes with their instances and checks",
-        |_, _| Ok(Query::json(catalog(), nodes)),
+        nodes,
     )
-    .with(&[READ])
+    .with(&[READ, WITH_ID])
     .returns(Body::Objects(NODE)),
     query(
         "/v1/internal/ui/node/{node}",
@@ -76,6 +76,12 @@ pub(crate) const ROUTES: &[Route] = &[
         .returns(NOTHING),
 ];
 
+const WITH_ID: &[Parameter] = &[parameter(
+    "id",
+    "Only the nodes that have an instance or a check with this id",
+    schema::Value::Text,
+)];
+
 const NODE: &[Member] = &[
     ("ID", Kind::Text),
     ("Node", Kind::Text),
@@ -113,12 +119,27 @@ fn catalog() -> Vec<Topic> {
     vec![Topic::Nodes, Topic::Services, Topic::Checks]
 }
 
-fn nodes(registry: &Registry, access: &Access) -> Vec<Value> {
-    registry
-        .nodes()
-        .filter(|node| can_read_node(access, node))
-        .map(|node| show_node(registry, access, node))
-        .collect()
+fn nodes(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
+    let id = call.params.get("id").map(str::to_owned);
+    Ok(Query::json(catalog(), move |registry, access| {
+        let is_wanted = |node: &Node| {
+            id.as_ref()
+                .is_none_or(|id| has_id(registry, access, node, id))
+        };
+        registry
+            .nodes()
+            .filter(|node| is_wanted(node) && can_read_node(access, node))
+            .map(|node| show_node(registry, access, node))
+            .collect::<Vec<_>>()
+    }))
+}
+
+/// Whether a node has an instance or a check with this id that the caller may read.
+fn has_id(registry: &Registry, access: &Access, node: &Node, id: &str) -> bool {
+    let instance = registry.instance(&node.name, id);
+    let check = registry.check(&node.name, id);
+    instance.is_some_and(|instance| can_read_instance(access, node, instance))
+        || check.is_some_and(|check| can_read_check(access, check))
 }
 
 fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 
 use super::history::{History, changes};
 use super::listing::Listing;
-use super::model::unknown;
+use super::model::{Node, unknown};
 use super::rows::{self, CHECKS, CheckRow};
 use super::states::States;
 use super::view::cell;
@@ -132,6 +132,22 @@ impl Selection {
         fill_outputs(&api, checks.iter_mut()).await?;
         Ok(self.rows(&checks))
     }
+
+    /// Reads the checks with one id. Without a scope, the list would have those of all nodes.
+    async fn read_with_id(&self, id: &str) -> Result<Vec<CheckRow>, Failure> {
+        let api = self.listing.client.api()?;
+        let mut checks: Vec<HealthCheck> = match (&self.scope.service, &self.scope.node) {
+            (None, None) => {
+                let nodes = Node::with_id(&api, id).await?;
+                nodes.into_iter().flat_map(|node| node.checks).collect()
+            }
+            _ => api.json("listing checks", self.target()).await?,
+        };
+
+        checks.retain(|check| check.id.as_str() == id);
+        fill_outputs(&api, checks.iter_mut()).await?;
+        Ok(self.rows(&checks))
+    }
 }
 
 impl Report {
@@ -149,18 +165,10 @@ impl Report {
 
 /// Prints the details and the output of the check with this id, once for each node that has one.
 async fn get(id: &str, selection: &Selection) -> CommandResult {
-    let (found, others): (Vec<_>, Vec<_>) = selection
-        .read()
-        .await?
-        .into_iter()
-        .partition(|row| row.check == id);
+    let found = selection.read_with_id(id).await?;
     if found.is_empty() {
-        return Err(unknown(
-            "check",
-            id,
-            others.into_iter().map(|row| row.check),
-            "callboard checks list",
-        ));
+        let ids = selection.read().await?.into_iter().map(|row| row.check);
+        return Err(unknown("check", id, ids, "callboard checks list"));
     }
 
     if selection.listing.shape.is_data() {

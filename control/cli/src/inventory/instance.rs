@@ -14,7 +14,7 @@ use tokio::signal::unix::SignalKind;
 
 use super::decisions::{self, DecisionKind, Expiry};
 use super::maintenance::{Maintenance, Subject, end_for_deregistered};
-use super::model::{Definition, Node, unknown};
+use super::model::{Definition, Entry, HEALTH, Node, unknown};
 use super::status::Status;
 use crate::client::{Api, ClientFlags, Target};
 use crate::confirm::Consent;
@@ -201,7 +201,11 @@ impl Which {
     pub(super) async fn find(&self) -> Result<Instance, Failure> {
         let api = self.client.api()?;
         let id = self.instance.clone();
-        let mut nodes = Node::all(&api).await?;
+        let mut nodes = Node::with_id(&api, &id).await?;
+        if !instances(&nodes).any(|(_, instance)| instance.id == id) {
+            return Err(unknown_instance(&id, &Node::all(&api).await?));
+        }
+
         let (place, definition) = self.select(&nodes)?;
         if definition.service == CONSUL_SERVICE {
             let failure =
@@ -209,15 +213,10 @@ impl Which {
             return Err(failure.hint("`callboard leave` takes a server out of the cluster"));
         }
 
-        // The instance is the last one if callers have no other usable instance of its service.
-        let is_alternative = |(at, other): (usize, &WithJson<Definition>)| {
-            let is_usable = || Status::of(&nodes[at].checks_of(&other.id)).is_usable();
-            other.service == definition.service && (at != place || other.id != id) && is_usable()
-        };
-        let is_last = !instances(&nodes).any(is_alternative);
+        let node = nodes.swap_remove(place);
+        let is_last = !has_alternative(&api, &node, &definition).await?;
 
         // An application that registers itself marks its instance with the time of its start.
-        let node = nodes.swap_remove(place);
         let meta = definition.meta.as_ref();
         let owner = match node.agent_check() {
             _ if meta.is_some_and(|meta| meta.contains_key(STARTED_META)) => Owner::Application,
@@ -235,26 +234,13 @@ impl Which {
         })
     }
 
-    /// Finds the instance by its id, and by `-node` if that is given. Returns the index of its node
-    /// in `nodes`, and the instance.
+    /// Selects among the instances with the id, of which there is one at least, by `-node`. Returns
+    /// the index of its node in `nodes`, and the instance.
     fn select(&self, nodes: &[Node]) -> Result<(usize, WithJson<Definition>), Failure> {
         let id = &self.instance;
         let mut found: Vec<_> = instances(nodes)
             .filter(|(_, instance)| instance.id == *id)
             .collect();
-        if found.is_empty() {
-            let ids = instances(nodes).map(|(_, instance)| instance.id.clone());
-            let failure = unknown("instance", id, ids, "callboard services get SERVICE");
-            return Err(
-                if instances(nodes).any(|(_, instance)| instance.service == *id) {
-                    failure.hint(format!(
-                        "{id} is a service; `callboard services get {id}` lists its instances"
-                    ))
-                } else {
-                    failure
-                },
-            );
-        }
 
         // An id is unique only on its node.
         let hint = format!(
@@ -278,6 +264,30 @@ impl Which {
             ),
         }
     }
+}
+
+/// The error for an id that none of these nodes has.
+fn unknown_instance(id: &str, nodes: &[Node]) -> Failure {
+    let ids = instances(nodes).map(|(_, instance)| instance.id.clone());
+    let failure = unknown("instance", id, ids, "callboard services get SERVICE");
+    if instances(nodes).any(|(_, instance)| instance.service == id) {
+        failure.hint(format!(
+            "{id} is a service; `callboard services get {id}` lists its instances"
+        ))
+    } else {
+        failure
+    }
+}
+
+/// Whether callers have a usable instance of the service beside this one.
+async fn has_alternative(api: &Api, node: &Node, instance: &Definition) -> Result<bool, Failure> {
+    let target = Target::of(HEALTH, &instance.service);
+    let entries: Vec<Entry> = api.json("reading the service", target).await?;
+    Ok(entries.iter().any(|other| {
+        let is_same = other.node.node == node.name && other.service.id == instance.id;
+        let checks: Vec<_> = other.checks.iter().collect();
+        !is_same && Status::of(&checks).is_usable()
+    }))
 }
 
 /// All instances, each with the index of its node.

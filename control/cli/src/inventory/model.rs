@@ -14,6 +14,8 @@ use crate::responses::{WithJson, or_default};
 
 /// The path of all nodes with everything on them.
 pub(super) const NODES: &str = "/v1/internal/ui/nodes";
+/// The path of the instances of a service, without its name.
+pub(super) const HEALTH: &str = "/v1/health/service/";
 
 /// A node.
 #[derive(Debug, Deserialize)]
@@ -52,10 +54,32 @@ pub(super) struct Weights {
     pub(super) warning: Option<u64>,
 }
 
+/// An instance with its node and its checks.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Entry {
+    pub(super) node: EntryNode,
+    pub(super) service: Definition,
+    pub(super) checks: Vec<HealthCheck>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct EntryNode {
+    pub(super) node: String,
+    pub(super) address: String,
+}
+
 impl Node {
     /// Reads all nodes.
     pub(super) async fn all(api: &Api) -> Result<Vec<Node>, Failure> {
         api.json("reading the catalog", Target::new(NODES)).await
+    }
+
+    /// Reads the nodes that have an instance or a check with this id. Consul returns all nodes.
+    pub(super) async fn with_id(api: &Api, id: &str) -> Result<Vec<Node>, Failure> {
+        let target = Target::new(NODES).parameter("id", id);
+        api.json("reading the catalog", target).await
     }
 
     /// Reads one node.

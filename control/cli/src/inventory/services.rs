@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use clap::Subcommand;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::decisions::{self, Expiry};
@@ -13,7 +12,7 @@ use super::history::{History, changes};
 use super::instance::Which;
 use super::listing::Listing;
 use super::maintenance::Maintenance;
-use super::model::{self, Definition, Node, unknown};
+use super::model::{self, Entry, HEALTH, Node, unknown};
 use super::rows::{self, INSTANCES, InstanceRow, SERVICES};
 use super::states::States;
 use crate::check_output::fill_outputs;
@@ -21,8 +20,6 @@ use crate::client::{ClientFlags, Target, decode};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ListFlag, time};
-
-const HEALTH: &str = "/v1/health/service/";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operation {
@@ -104,22 +101,6 @@ fn weight(text: &str) -> Result<u16, &'static str> {
         Ok(weight) => Ok(weight),
         Err(_) => Err("accepted: a whole number from 1 to 65535"),
     }
-}
-
-/// An instance with its node and its checks.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry {
-    node: EntryNode,
-    service: Definition,
-    checks: Vec<HealthCheck>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct EntryNode {
-    node: String,
-    address: String,
 }
 
 impl Entry {
