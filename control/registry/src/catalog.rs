@@ -141,6 +141,10 @@ impl Registry {
         }
         self.bump_service(&instance.service, Some((key, &instance.id)), change);
 
+        let former = known.as_ref().map(|known| &*known.address);
+        self.instance_addresses
+            .replace(key, former, &instance.address);
+
         // The mesh table is derived from the row, and checks show its service and tags.
         if let Some(known) = &known {
             self.mesh.leave(&place, known);
@@ -351,6 +355,7 @@ impl Registry {
         let Some(instance) = self.instances.remove(&place) else {
             return false;
         };
+        self.instance_addresses.remove(key, &instance.address);
 
         let checks: Vec<_> = self
             .checks_of(key, id)

@@ -578,6 +578,7 @@ impl Registry {
             }
             self.instances.insert(key, instance);
         }
+        (self.node_addresses, self.instance_addresses) = self.index_addresses();
 
         for check in checks {
             let node = check.node.folded();

@@ -151,6 +151,7 @@ impl Registry {
         // Instances and checks carry over; all other rows come whole with the changes.
         let Registry {
             instances,
+            instance_addresses,
             services,
             checks,
             check_owners,
@@ -160,6 +161,7 @@ impl Registry {
         } = self.clone();
         let mut next = Registry {
             instances,
+            instance_addresses,
             services,
             checks,
             check_owners,
@@ -242,6 +244,7 @@ impl Registry {
             .insert(place.clone());
         self.slots.join(&row.service.folded(), &place);
         self.mesh.join(&place, &row);
+        self.instance_addresses.add(&place.0, &row.address);
         self.instances.insert(place, row);
     }
 
@@ -251,6 +254,7 @@ impl Registry {
         };
         let name = row.service.folded();
         self.mesh.leave(place, &row);
+        self.instance_addresses.remove(&place.0, &row.address);
         self.slots.leave(&name, place, row.modified);
         if let Some(service) = self.services.get_mut(&name) {
             service.members.remove(place);

@@ -18,6 +18,7 @@ impl Registry {
         self.verify_table_indexes()?;
         self.verify_nodes()?;
         self.verify_instances()?;
+        self.verify_addresses()?;
         self.verify_checks()?;
         self.verify_keys()?;
         self.verify_slots()?;

@@ -25,7 +25,7 @@
 //! | Files | Responsible for |
 //! | --- | --- |
 //! | `row`, [`appendix`] | instances and checks in memory; the fields that rows and messages gain |
-//! | `node`, `catalog`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
+//! | `node`, `catalog`, `address`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
 //! | `kv`, `session`, `lock_delay`, `txn`, `history` | keys, locks, transactions and earlier versions |
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
@@ -48,6 +48,7 @@
 
 mod acl;
 mod acme;
+mod address;
 pub mod appendix;
 mod apply;
 mod autopilot;

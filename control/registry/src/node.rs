@@ -97,6 +97,8 @@ impl Registry {
         if !node.id.is_empty() {
             self.node_ids.insert((node.id.clone(), key.clone()));
         }
+        let former = known.as_ref().map(|known| &*known.address);
+        self.node_addresses.replace(key, former, &node.address);
 
         self.nodes.insert(key.clone(), Arc::new(node));
         self.bump_services_on(key, change);
@@ -129,6 +131,7 @@ impl Registry {
         self.remove_coordinate(&key, change);
         if let Some(node) = self.nodes.remove(&key) {
             self.node_ids.remove(&(node.id.clone(), key.clone()));
+            self.node_addresses.remove(&key, &node.address);
         }
         self.table_indexes.nodes = change.touch_on(&key, Topic::Nodes);
         Outcome::Done

@@ -12,9 +12,9 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::PrimaryRow;
 use crate::row::InstanceRow;
 use crate::table::{
-    AclTables, AcmeRows, AutopilotRow, BridgeRow, CheckTable, ConfigTable, ConnectTable,
-    CoordinateTable, DecisionRow, Federation, HistoryTable, KvKey, LockDelay, MeshTable,
-    QueryTable, RecentKeys, ReleaseTable, ServiceRow, SiteRow, SlotTable, Spool, Staged,
+    AclTables, AcmeRows, AddressIndex, AutopilotRow, BridgeRow, CheckTable, ConfigTable,
+    ConnectTable, CoordinateTable, DecisionRow, Federation, HistoryTable, KvKey, LockDelay,
+    MeshTable, QueryTable, RecentKeys, ReleaseTable, ServiceRow, SiteRow, SlotTable, Spool, Staged,
     TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
@@ -26,7 +26,9 @@ pub struct Registry {
     pub(crate) nodes: OrdMap<NodeName, Arc<Node>>,
     /// The ids of nodes, each with its node.
     pub(crate) node_ids: OrdSet<(Text, NodeName)>,
+    pub(crate) node_addresses: AddressIndex,
     pub(crate) instances: OrdMap<(NodeName, InstanceId), Arc<InstanceRow>>,
+    pub(crate) instance_addresses: AddressIndex,
     pub(crate) services: OrdMap<ServiceName, ServiceRow>,
     /// By node, instance (none for a check of the node) and id.
     pub(crate) checks: CheckTable,

@@ -14,7 +14,7 @@ use super::message::{Extra, Record, RecordData, RecordType, Reply, ResponseCode,
 use super::name::{hex, is_encodable, is_host_label, qualified};
 use super::question::{Lookup, ParsedName, Zone};
 use super::settings::Settings;
-use super::shuffle::shuffle;
+use super::shuffle::shuffled;
 use super::txt::texts;
 use crate::text::{Meta, Text, non_empty_or};
 
@@ -26,6 +26,12 @@ const ADDRESS_ANSWERS_MAX: usize = 4096;
 
 /// The maximum number of SRV answers in any reply, for the same reason.
 const SRV_ANSWERS_MAX: usize = 1024;
+
+/// The length of the shortest answer, which is an A record with a compressed name, in bytes.
+const ADDRESS_BYTES_MIN: usize = 16;
+
+/// The length of an SRV record with a compressed name and the root as its target, in bytes.
+const SRV_BYTES_MIN: usize = 19;
 
 /// The maximum number of name servers in a reply.
 const NAME_SERVERS_MAX: usize = 3;
@@ -150,13 +156,13 @@ pub fn answer(
         // `<service>.virtual.<domain>`
         (_, LookupResult::Address(address)) => builder.add_address(address),
         // The domain itself. It has an SOA record even if no server is known.
-        (Lookup::Apex, LookupResult::Servers(servers)) => builder.add_apex(servers),
-        (Lookup::Apex, _) => builder.add_apex(Vec::new()),
+        (Lookup::Apex, LookupResult::Servers(servers)) => builder.add_apex(&servers),
+        (Lookup::Apex, _) => builder.add_apex(&[]),
         // `ns.<domain>`
         (_, LookupResult::Servers(servers)) => builder.add_name_servers(&servers),
         (_, LookupResult::Node(node)) => builder.add_node(node),
         (_, LookupResult::Instances { rows, order, ttl }) => {
-            builder.add_instances(rows, order, ttl);
+            builder.add_instances(&rows, order, ttl);
         }
 
         // A reverse lookup, with and without a result.
@@ -286,40 +292,61 @@ impl ReplyBuilder<'_> {
         }
     }
 
-    fn add_instances(&mut self, mut rows: Vec<InstanceRow<'_>>, order: Order, ttl: u32) {
+    fn add_instances(&mut self, rows: &[InstanceRow<'_>], order: Order, ttl: u32) {
+        use RecordType::{A, Aaaa, Any, Cname, Srv};
         if rows.is_empty() {
             return self.no_such_name();
         }
-        if order == Order::Shuffled {
-            shuffle(&mut rows, self.query.random, |row| row.weight);
+        if !matches!(self.query.record_type, A | Aaaa | Any | Cname | Srv) {
+            return;
         }
 
-        match self.query.record_type {
-            RecordType::A | RecordType::Aaaa | RecordType::Any | RecordType::Cname => {
-                self.add_instance_addresses(&rows, ttl);
-            }
-            RecordType::Srv => self.add_srv_records(&rows, ttl),
-            _ => {}
+        let rows: &mut dyn Iterator<Item = _> = match order {
+            Order::Shuffled => &mut shuffled(rows, self.query.random, |row| row.weight),
+            Order::Given => &mut rows.iter(),
+        };
+        if self.query.record_type == Srv {
+            self.add_srv_records(rows, ttl);
+        } else {
+            self.add_instance_addresses(rows, ttl);
+        }
+    }
+
+    /// A number of answers that the transport cannot carry, if each has at least `bytes_min`. Further
+    /// ones would be built in vain, and with so many the reply still counts as truncated.
+    fn too_many_answers(&self, bytes_min: usize) -> usize {
+        match self.query.transport {
+            Transport::Udp { edns: None } => PLAIN_UDP_ANSWERS_MAX + 1,
+            transport => transport.size_max() / bytes_min + 1,
         }
     }
 
     /// Answers with the distinct addresses of instances, otherwise with the host name of one.
-    fn add_instance_addresses(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
+    fn add_instance_addresses<'r>(
+        &mut self,
+        rows: impl Iterator<Item = &'r InstanceRow<'r>>,
+        ttl: u32,
+    ) {
         let limit = match self.settings.a_record_limit {
             0 => ADDRESS_ANSWERS_MAX,
             limit => limit.min(ADDRESS_ANSWERS_MAX),
         };
+        let limit = limit.min(self.too_many_answers(ADDRESS_BYTES_MIN));
 
         let mut addresses = Seen::default();
         let mut first_host_name = None;
         for row in rows {
+            if self.reply.answers.len() == limit {
+                break;
+            }
+
             let host = non_empty_or(row.address, row.node.address);
             let Ok(address) = parse_address(host) else {
                 first_host_name.get_or_insert(host);
                 continue;
             };
             let is_new = addresses.insert(address);
-            if is_new && self.query.record_type.takes(address) && self.reply.answers.len() < limit {
+            if is_new && self.query.record_type.takes(address) {
                 self.push_answer(ttl, RecordData::address(address));
             }
         }
@@ -347,12 +374,17 @@ impl ReplyBuilder<'_> {
     ///
     /// The additional section gets the address of each target host, which saves the client a second
     /// query. If configured, it also gets the metadata of each node as TXT records.
-    fn add_srv_records(&mut self, instances: &[InstanceRow<'_>], ttl: u32) {
+    fn add_srv_records<'r>(
+        &mut self,
+        instances: impl Iterator<Item = &'r InstanceRow<'r>>,
+        ttl: u32,
+    ) {
+        let limit = SRV_ANSWERS_MAX.min(self.too_many_answers(SRV_BYTES_MIN));
         let mut endpoints = Seen::default();
         let mut targets = Seen::default();
         let mut nodes_with_meta = Seen::default();
         for instance in instances {
-            if self.reply.answers.len() == SRV_ANSWERS_MAX {
+            if self.reply.answers.len() == limit {
                 break;
             }
             let (target, address) = self.srv_target(instance);
@@ -444,12 +476,14 @@ impl ReplyBuilder<'_> {
 
     /// Answers a question about the domain itself (the zone apex, such as `consul.`) with its SOA
     /// and NS records. A few of `servers`, chosen at random, are named as its name servers.
-    fn add_apex(&mut self, mut servers: Vec<NodeRow<'_>>) {
+    fn add_apex(&mut self, servers: &[NodeRow<'_>]) {
         let equal_weight = |_: &NodeRow<'_>| 1;
-        shuffle(&mut servers, self.query.random, equal_weight);
-        // An NS record needs a valid host name, which not every node name is.
-        servers.retain(|server| is_host_label(server.name));
-        servers.truncate(NAME_SERVERS_MAX);
+        let servers: Vec<_> = shuffled(servers, self.query.random, equal_weight)
+            // An NS record needs a valid host name, which not every node name is.
+            .filter(|server| is_host_label(server.name))
+            .take(NAME_SERVERS_MAX)
+            .copied()
+            .collect();
 
         let ns_records = self.ns_records(&servers);
         match self.query.record_type {
@@ -498,14 +532,13 @@ impl ReplyBuilder<'_> {
             return self.no_such_name();
         }
 
-        let mut addresses: Vec<IpAddr> = servers
+        let addresses: Vec<IpAddr> = servers
             .iter()
             .filter_map(|server| parse_address(server.address).ok())
             .filter(|address| self.query.record_type.takes(*address))
             .collect();
-        shuffle(&mut addresses, self.query.random, |_| 1);
-        for address in addresses.into_iter().take(NAME_SERVERS_MAX) {
-            self.push_answer(self.settings.node_ttl, RecordData::address(address));
+        for address in shuffled(&addresses, self.query.random, |_| 1).take(NAME_SERVERS_MAX) {
+            self.push_answer(self.settings.node_ttl, RecordData::address(*address));
         }
     }
 

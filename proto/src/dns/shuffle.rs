@@ -4,6 +4,9 @@
 //! replacement by exponential keys (Efraimidis and Spirakis, 2006): each row draws `-ln(u) /
 //! weight`, and the smallest value comes first.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 /// A small random number generator (SplitMix64, Steele et al., 2014); not suitable for secrets.
 struct Random(u64);
 
@@ -24,34 +27,24 @@ impl Random {
     }
 }
 
-/// Sorts items in a random order determined by the seed; those of weight 0 come last.
-pub(super) fn shuffle<T>(items: &mut Vec<T>, seed: u64, weight: impl Fn(&T) -> u16) {
+/// Returns items in a random order determined by the seed; those of weight 0 come last. A reply
+/// takes only the first few, so each is found when it is asked for.
+pub(super) fn shuffled<T>(
+    items: &[T],
+    seed: u64,
+    weight: impl Fn(&T) -> u16,
+) -> impl Iterator<Item = &T> {
     let mut random = Random(seed);
-    let mut keyed = Vec::with_capacity(items.len());
-    for item in items.drain(..) {
-        let weight = weight(&item);
+    let places = items.iter().enumerate().map(|(position, item)| {
+        let weight = weight(item);
         // Items of weight 0 get a key, too, so that their order among themselves is random.
-        let key = -random.unit().ln() / f64::from(weight.max(1));
-        keyed.push(Keyed {
-            is_last: weight == 0,
-            key,
-            item,
-        });
-    }
-
-    keyed.sort_by(|a, b| {
-        a.is_last
-            .cmp(&b.is_last)
-            .then_with(|| a.key.total_cmp(&b.key))
+        let key = (random.unit().ln() / f64::from(weight.max(1))).abs();
+        // Positive numbers have the order of their bits.
+        Reverse((weight == 0, key.to_bits(), position))
     });
-    items.extend(keyed.into_iter().map(|keyed| keyed.item));
-}
 
-/// An item with its position in the random order.
-struct Keyed<T> {
-    is_last: bool,
-    key: f64,
-    item: T,
+    let mut places: BinaryHeap<_> = places.collect();
+    std::iter::from_fn(move || places.pop().map(|Reverse((.., position))| &items[position]))
 }
 
 #[cfg(test)]
@@ -63,9 +56,9 @@ mod tests {
         const ROUNDS: u64 = 20_000;
         let mut first = [0_u64; 4];
         for seed in 0..ROUNDS {
-            let mut items = vec![(0, 1), (1, 3), (2, 6), (3, 0)];
-            shuffle(&mut items, seed, |(_, weight)| *weight);
-            first[items[0].0] += 1;
+            let items = [(0, 1), (1, 3), (2, 6), (3, 0)];
+            let mut order = shuffled(&items, seed, |(_, weight)| *weight);
+            first[order.next().unwrap().0] += 1;
         }
         // Seeds are fixed, so the counts are too; the bounds document the intended distribution.
         assert_eq!(first[3], 0, "weight 0 comes last");
@@ -78,10 +71,10 @@ mod tests {
     #[test]
     fn a_shuffle_keeps_every_item() {
         for seed in 0..100 {
-            let mut items: Vec<u16> = (0..50).collect();
-            shuffle(&mut items, seed, |item| *item);
-            items.sort_unstable();
-            assert!(items.iter().copied().eq(0..50));
+            let items: Vec<u16> = (0..50).collect();
+            let mut order: Vec<u16> = shuffled(&items, seed, |item| *item).copied().collect();
+            order.sort_unstable();
+            assert_eq!(order, items);
         }
     }
 }

@@ -481,7 +481,7 @@ fn limits_on_answers() {
     assert_eq!(count(with(3, 0), A, PLAIN), 3);
     assert_eq!(count(with(100, 0), A, PLAIN), 8);
     assert_eq!(count(with(0, 0), Srv, PLAIN), 8);
-    assert_eq!(count(with(3, 0), A, EDNS), 4096);
+    assert_eq!(count(with(3, 0), A, Transport::Tcp), 4096);
     assert_eq!(count(with(3, 20), A, EDNS), 20);
     assert_eq!(count(with(3, 20), A, Transport::Tcp), 20);
     assert_eq!(count(with(3, 20), Srv, Transport::Tcp), 1024);
@@ -729,6 +729,24 @@ proptest! {
             let wanted: std::collections::HashSet<_> = given.iter().map(|row| (row.address, row.port)).collect();
             prop_assert_eq!(reply.view().answers().len(), wanted.len());
         }
+    }
+
+    /// A reply for a datagram is built with fewer answers, which must not show.
+    #[test]
+    fn a_datagram_has_what_trimming_the_whole_reply_leaves(
+        count in 0_usize..300,
+        room in 0_u16..4096,
+        srv in any::<bool>(),
+    ) {
+        let (record_type, bytes) = if srv { (RecordType::Srv, 19) } else { (RecordType::A, 16) };
+        let datagram = Transport::Udp { edns: Some(room) };
+        let trimmed = |transport| {
+            let settings = Settings { enable_truncate: true, ..Settings::default() };
+            let mut reply = many(count, settings, record_type, transport);
+            reply.trim(datagram.size_max(), |view| view.answers().len() * bytes);
+            reply
+        };
+        prop_assert_eq!(trimmed(datagram), trimmed(Transport::Tcp));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! of a service while the registry does not change, because walking its tables costs more than the
 //! rest of a response.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -400,24 +401,18 @@ fn servers<'a>(healthy: &'a [HealthyInstance], tag: Option<&str>) -> Vec<NodeRow
 
 /// The answer to a reverse lookup: the nodes at an address or, if there are none, the services.
 fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> LookupResult<'a> {
-    let is_at = |text: &str| text.parse() == Ok(address);
-    let nodes = registry
-        .nodes()
-        .filter(|node| is_at(&node.address) && may_see_node(access, node));
+    let nodes = registry.nodes_at(address);
+    let nodes = nodes.filter(|node| may_see_node(access, node));
     let nodes: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
 
-    let mut services = Vec::new();
+    let mut services = BTreeSet::new();
     if nodes.is_empty() {
-        let at_address = |row: &&_| {
-            registry
-                .members(row)
-                .any(|(node, instance)| is_at(&instance.address) && may_see(access, node, instance))
-        };
-        services = registry
-            .services()
-            .filter(at_address)
-            .map(|row| row.name.as_str())
-            .collect();
+        let instances = registry.instances_at(address);
+        let visible = instances.filter(|(node, instance)| may_see(access, node, instance));
+        services.extend(visible.map(|(_, instance)| instance.service.folded()));
     }
+
+    let rows = services.iter().filter_map(|it| registry.service_row(it));
+    let services = rows.map(|row| row.name.as_str()).collect();
     LookupResult::Names { nodes, services }
 }

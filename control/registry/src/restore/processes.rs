@@ -75,7 +75,9 @@ impl Registry {
         let saved = self.clone();
         self.nodes = present.nodes.clone();
         self.node_ids = present.node_ids.clone();
+        self.node_addresses = present.node_addresses.clone();
         self.instances = present.instances.clone();
+        self.instance_addresses = present.instance_addresses.clone();
         self.services = present.services.clone();
         self.checks = present.checks.clone();
         self.check_owners = present.check_owners.clone();

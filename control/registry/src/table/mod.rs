@@ -4,6 +4,7 @@
 
 mod acl;
 mod acme;
+mod address;
 mod autopilot;
 mod bridge;
 mod check;
@@ -31,6 +32,7 @@ mod tombstones;
 
 pub(crate) use acl::{AclChanged, AclRows, AclTables};
 pub use acme::AcmeRows;
+pub(crate) use address::AddressIndex;
 pub use autopilot::AutopilotRow;
 pub use bridge::{BridgeBoard, BridgeRow};
 pub(crate) use check::CheckTable;

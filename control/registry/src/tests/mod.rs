@@ -64,10 +64,12 @@ fn instance() -> impl Strategy<Value = Instance> {
         0u16..2,
         proptest::collection::vec(0u8..2, 0..2),
         0u8..6,
+        proptest::sample::select(&["", "10.0.0.1", "10.0.0.2", "db.example.com"]),
     )
-        .prop_map(|(id, service, port, tags, mesh)| Instance {
+        .prop_map(|(id, service, port, tags, mesh, address)| Instance {
             id: InstanceId::parse(&format!("i{id}")).unwrap(),
             service: ServiceName::parse(&format!("svc{service}")).unwrap(),
+            address: address.into(),
             port,
             tags: tags
                 .into_iter()
