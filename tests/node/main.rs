@@ -9,7 +9,7 @@
 //! | `operation`, `configuration` | signals, metrics, configuration files, reloading |
 //! | `tls`, `private` | HTTPS; files, settings and requests that other users must not reach |
 //! | `mesh` | proxies, their certificates, intentions |
-//! | `growth` | the CPU time of every route and command among many rows |
+//! | `growth` | the CPU time of every route, command and interface among many rows |
 
 mod acl;
 mod api;

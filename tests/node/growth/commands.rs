@@ -8,19 +8,15 @@ use callboard_tests::binaries::{self, workspace};
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::usage::cpu_of_children;
 
-use super::rows::{SIZES, fill};
-use super::verdict::{Cost, Costs, cpu_of, judge, lowest_of};
+use super::meter::cpu_of;
+use super::rows::{SIZES, fill, guarded_node};
+use super::verdict::{Cost, Costs, judge, lowest_of};
 
 /// Commands that read a whole table for a short output, and why.
 const WHOLE: &[(&str, &str)] = &[
-    ("checks get", BY_ID),
     ("resolve", "it reads all rules, as a client does"),
-    ("services drain", BY_ID),
-    ("services maintenance", BY_ID),
-    ("services weight", BY_ID),
     ("status", "it examines every service"),
 ];
-const BY_ID: &str = "an id can be on any node, and no route finds it";
 
 /// The files that the lines read.
 const FILES: [(&str, &str); 3] = [
@@ -31,13 +27,6 @@ const FILES: [(&str, &str); 3] = [
         "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n",
     ),
 ];
-
-/// A node in memory that denies by default.
-pub(super) fn guarded_node() -> Node {
-    let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" }}"#);
-    let acl = format!(r#"acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
-    Node::dev_with(&["-hcl", &acl])
-}
 
 /// Runs a command line in `folder`. Returns its exit code, its standard output, and its cost with
 /// that of the node. The files that it names with `./` count as its input or output.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use callboard_tests::http::Connection;
 use callboard_tests::node::MANAGEMENT;
 
+use super::meter::cpu_of;
 use super::rows::{SIZES, fill};
-use super::verdict::{Cost, Costs, cpu_of, judge, lowest_of};
+use super::verdict::{Cost, Costs, judge, lowest_of};
 use crate::acl::rows::{Needs, table};
 use crate::acl::world::World;
 

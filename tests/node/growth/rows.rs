@@ -1,11 +1,23 @@
 //! Fills every table of a registry, under names that the measured requests do not use.
 
 use callboard_tests::http::{Connection, Http};
-use callboard_tests::node::MANAGEMENT;
+use callboard_tests::node::{MANAGEMENT, Node};
 use serde_json::{Value, json};
 
 /// The number of services in a registry of the usual size, and in the large one.
 pub(super) const SIZES: [usize; 2] = [100, 1000];
+
+/// A node in memory that denies by default.
+pub(super) fn guarded_node() -> Node {
+    guarded_node_with(&[])
+}
+
+pub(super) fn guarded_node_with(flags: &[&str]) -> Node {
+    let tokens =
+        format!(r#"tokens {{ initial_management = "{MANAGEMENT}" dns = "{MANAGEMENT}" }}"#);
+    let acl = format!(r#"acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
+    Node::dev_with(&[&["-hcl", &acl], flags].concat())
+}
 
 /// A connection that writes with the management token.
 pub(super) struct Writer(Connection);

@@ -6,9 +6,10 @@ use callboard_tests::node::Node;
 use callboard_tests::samples::{split_services, with_check};
 use serde_json::{Value, json};
 
-use super::commands::{guarded_node, run};
-use super::rows::{SIZES, Writer, fill};
-use super::verdict::{Cost, cpu_of, judge};
+use super::commands::run;
+use super::meter::cpu_of;
+use super::rows::{SIZES, Writer, fill, guarded_node};
+use super::verdict::{Cost, judge};
 
 const WHOLE: &[(&str, &str)] = &[(
     "one intention",

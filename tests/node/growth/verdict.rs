@@ -1,10 +1,6 @@
-//! Measures the CPU time of a node, and judges how costs grow.
+//! Judges how costs grow.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
-
-use callboard_tests::node::Node;
-use callboard_tests::usage::threads;
 
 /// How many times as much as its input and output a cost may grow. Larger tables are deeper, and
 /// miss the processor's caches more often.
@@ -20,39 +16,6 @@ pub(super) struct Cost {
 
 /// The name and the cost of each case, in their order.
 pub(super) type Costs = Vec<(String, Cost)>;
-
-/// Does some work once the node is idle, and returns its result with the CPU time that the node has
-/// used meanwhile.
-pub(super) fn cpu_of<T>(node: &Node, work: impl FnOnce() -> T) -> (T, Duration) {
-    // Earlier requests leave work behind, such as the comparison of an agent's services.
-    for _ in 0..100 {
-        let ((), used) = cpu_during(node, || std::thread::sleep(Duration::from_millis(5)));
-        if used < Duration::from_micros(100) {
-            break;
-        }
-    }
-    cpu_during(node, work)
-}
-
-fn cpu_during<T>(node: &Node, work: impl FnOnce() -> T) -> (T, Duration) {
-    let before = cpu_by_thread(node);
-    let result = work();
-
-    // The kernel counts a thread's time when it stops running, which is just after its response.
-    std::thread::sleep(Duration::from_millis(1));
-    let used = cpu_by_thread(node)
-        .into_iter()
-        .map(|(id, time)| time.saturating_sub(before.get(&id).copied().unwrap_or_default()));
-    (result, used.sum())
-}
-
-/// Empty if the node has ended.
-fn cpu_by_thread(node: &Node) -> BTreeMap<i32, Duration> {
-    // Reading also fails when a thread ends meanwhile.
-    let read = (0..10).find_map(|_| threads(node.process.pid()).ok());
-    let threads = read.into_iter().flatten();
-    threads.map(|(id, (time, _))| (id, time)).collect()
-}
 
 /// The lowest cost of each case in several runs. A node's own tasks only add to a cost.
 pub(super) fn lowest_of(runs: usize, mut run: impl FnMut() -> Costs) -> Costs {

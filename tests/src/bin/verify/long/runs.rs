@@ -69,6 +69,7 @@ pub(super) fn edge() -> Outcome {
 
 /// One test at a time, because each keeps the cores busy.
 pub(super) fn growth() -> Outcome {
+    install::all(&[], &[tools::ENVOY])?;
     let mut command = nextest::command_for("node", Build::Debug, "test(/^growth::/)")?;
     nextest::run_whole(command.arg("--test-threads=1"))
 }

@@ -215,14 +215,18 @@ const DEBUG: Group = Group {
         LongStep {
             step: Step::new(
                 "growth",
-                "no route or command costs more among ten times the rows than its input and output",
+                "no route, command or interface grows faster than its input and output",
                 runs::growth,
             ),
-            minutes: 8,
+            minutes: 15,
             concerns: &[
                 "control/api/src",
                 "control/cli/src",
+                "control/node/src/dns",
                 "control/registry/src",
+                "control/xds/src",
+                "sdk/src",
+                "sidecar/src",
                 "tests/node/acl/rows",
                 "tests/node/growth",
             ],
