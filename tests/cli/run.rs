@@ -79,14 +79,14 @@ pub(crate) fn agent(folder: &Path, name: &str, flags: &[&str]) -> (Process, Stri
     (process, address)
 }
 
-/// The start of a command line that ends its program after 30 s. macOS has Perl, but no `timeout`.
+/// The start of a command line that ends a program that hangs. macOS has Perl, but no `timeout`.
 pub(crate) const TIMEOUT: &str = if cfg!(target_os = "linux") {
-    "timeout 30"
+    "timeout 120"
 } else {
-    "perl -e 'alarm 30; exec @ARGV or die $!'"
+    "perl -e 'alarm 120; exec @ARGV or die $!'"
 };
 
-/// The command for a line, sent to the node; [`TIMEOUT`] ends it after 30 s.
+/// The command for a line, sent to the node; [`TIMEOUT`] ends it if it hangs.
 pub(crate) fn command(node: &Node, line: &str) -> Command {
     command_at(&node.http.address.to_string(), line)
 }

@@ -169,6 +169,11 @@ fn a_clock_that_is_off_is_tolerated_for_an_hour_and_named() {
     let node = Node::dev();
     let stage = Stage::at(node.http);
     let _web = stage.behind_sidecar("web", stage.application("http"), "http", "");
+    // Calls that find no instance would be the worst problem of `web` for a minute.
+    wait::until_true("a passing instance", LIMIT, || {
+        stage.http.get("/v1/health/service/web?passing").json() != json!([])
+    });
+
     let with_clock = |name: &str, offset: &str| {
         let port = free_port();
         let settings = format!(
