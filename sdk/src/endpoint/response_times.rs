@@ -40,7 +40,7 @@ pub(crate) struct ResponseTimes {
     silent_since_us: AtomicU64,
     /// If that call was lost, when the silence is presumed to be over.
     silent_until_us: AtomicU64,
-    /// When the last call ended that took [`STALL_FACTOR`] times as long as usual.
+    /// When a call last ended after a silence of [`STALL_FACTOR`] times the usual time.
     stall_ended_us: AtomicU64,
     /// The number of good responses and the sum of the logarithms of their times, from which a
     /// geometric mean follows. They share a word so that one addition updates both. It wraps.
@@ -63,10 +63,10 @@ impl ResponseTimes {
     pub(crate) fn answered(&self, took_us: u32, now_us: u64) {
         // 0 would mean unknown.
         let took_us = took_us.max(1);
-        self.end_silence();
         if !self.repeats_stall(took_us, now_us) {
             self.add_sample(took_us);
         }
+        self.end_silence();
         self.add_to_totals(took_us);
     }
 
@@ -182,7 +182,10 @@ impl ResponseTimes {
 
         let begun_us = now_us.saturating_sub(took_us.into());
         let is_repeat = begun_us < self.stall_ended_us.load(Relaxed);
-        if !is_repeat {
+
+        // Without a silence there was no stall. Times that merely differ widely must all count, or
+        // the quick ones would keep the usual time low.
+        if !is_repeat && self.silence(now_us) / STALL_FACTOR >= usual_us {
             self.stall_ended_us.store(now_us, Relaxed);
         }
         is_repeat
@@ -285,6 +288,24 @@ mod tests {
             times.answered(*took, now_us);
         }
         times
+    }
+
+    /// Returns the usual time after one response of 1 ms, and then 20 that waited together for a second.
+    fn after_slow_responses(is_silent: bool) -> u32 {
+        let times = after(&[1_000]);
+        if is_silent {
+            times.begin(1_000_000);
+        }
+        for nth in 0..20 {
+            times.answered(1_000_000, 2_000_000 + nth);
+        }
+        times.usual()
+    }
+
+    #[test]
+    fn slow_responses_count_as_one_only_after_a_silence() {
+        assert!(after_slow_responses(true) < 150_000);
+        assert!(after_slow_responses(false) > 500_000);
     }
 
     #[test]
