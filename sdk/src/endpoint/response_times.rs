@@ -290,16 +290,16 @@ mod tests {
         times
     }
 
-    /// Returns the usual time after one response of 1 ms, and then 20 that waited together for a second.
+    /// Returns the mean time after responses of 1 ms, and then 20 that waited together for a second.
     fn after_slow_responses(is_silent: bool) -> u32 {
-        let times = after(&[1_000]);
+        let times = after(&[1_000; 10]);
         if is_silent {
             times.begin(1_000_000);
         }
         for nth in 0..20 {
             times.answered(1_000_000, 2_000_000 + nth);
         }
-        times.usual()
+        times.mean().unwrap()
     }
 
     #[test]
