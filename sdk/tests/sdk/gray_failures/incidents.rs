@@ -195,6 +195,22 @@ fn overload_ends_when_the_load_does() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
+fn every_way_to_call_goes_on_through_a_surge() {
+    for front in [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic] {
+        run(|| async move {
+            // Together they serve 100 calls a second.
+            let caller = Caller::start(front, &[1; 2], false).await;
+            arrive(&caller, 70, 5, PATIENCE, || "/queue").await;
+
+            // A third of the calls is too many. Without a limit, nearly all would be lost.
+            let bad = arrive(&caller, 150, 15, PATIENCE, || "/queue").await;
+            assert!(bad < 55.0, "{front:?}: {bad:.1} % bad calls");
+        });
+    }
+}
+
+#[test]
 fn a_key_that_fails_everywhere_moves_no_other_key() {
     run(|| async {
         let caller = Caller::start(Front::Tower, &[1; 3], false).await;
