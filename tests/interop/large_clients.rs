@@ -14,7 +14,7 @@ use crate::page::{Client, version_of};
 use crate::{file, free_port};
 
 const LIMIT: Duration = Duration::from_secs(180);
-const PY_CONSUL: &str = "1.8.0";
+const PY_CONSUL: &str = "1.9.0";
 
 #[track_caller]
 fn succeed(command: &mut Command) -> String {
