@@ -15,6 +15,8 @@ const value = async (key) => atob((await entry(key)).Value ?? "");
 
 await drive(async (page, { expect }) => {
   expect(/status (of )?(403|404|409|413)/);
+  // A slow browser has the server validate a rule that is only half typed.
+  expect(/(400|500).*\/v1\/config\?cas=18446744073709551615/);
   const dialog = page.getByRole("dialog");
   const text = page.getByRole("textbox", { name: "Value" });
   const open = (path) => page.goto(`${origin}/ui/dc1/${path}`);
