@@ -478,7 +478,7 @@ fn the_log_holds_the_secrets_that_its_page_names() {
         .expect("the page exists");
     for (row, secret) in [
         ("tokens |", token.as_str()),
-        ("private key of the CA |", "PRIVATE KEY"),
+        ("private key of the mesh's CA |", "PRIVATE KEY"),
         ("tokens of prepared queries ", "token-of-a-query"),
         ("values of keys", "value-of-a-key"),
     ] {
