@@ -27,8 +27,6 @@ assert.deepEqual(names.sort(), [...Object.keys(DIALOGS), ...REPLACE_NOTHING].sor
 await drive(async (page, { expect }) => {
   // Conflicts, and subjects that are gone after a deletion.
   expect(/status (of )?(403|404|409)/);
-  // A slow browser has the server validate a rule that is only half typed.
-  expect(/(400|500).*\/v1\/config\?cas=18446744073709551615/);
   await page.goto(`${origin}/ui/${datacenter}/acls/tokens`);
   await signIn(page, token);
 
