@@ -72,7 +72,7 @@ pub(super) fn schedule(
         directory,
         interval,
         retain: keys.retain.unwrap_or(24),
-        is_beside_log: keys.directory.is_none(),
+        data_dir: server_data_dir.map(Path::to_owned),
     }))
 }
 

@@ -33,8 +33,8 @@ pub struct Schedule {
     pub interval: Duration,
     /// The number of snapshots to keep; 0 keeps all.
     pub retain: usize,
-    /// Whether the directory is in the data directory, whose disk the snapshots must not fill.
-    pub is_beside_log: bool,
+    /// The data directory of the server, whose disk the snapshots must not fill.
+    pub data_dir: Option<PathBuf>,
 }
 
 /// The scheduled snapshots of this node; clones share them.
@@ -186,7 +186,7 @@ impl ScheduledSnapshots {
             datacenter: self.cluster.local_member().datacenter.clone(),
             cluster: self.cluster.id(),
             retain: schedule.retain,
-            is_beside_log: schedule.is_beside_log,
+            data_dir: schedule.data_dir.clone(),
         };
         if series.cluster.is_empty() {
             return Err("the cluster has no id yet".to_owned());

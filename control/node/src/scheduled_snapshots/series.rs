@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -29,8 +29,8 @@ pub(super) struct Series {
     pub(super) cluster: String,
     /// The number of snapshots to keep; 0 keeps all.
     pub(super) retain: usize,
-    /// Whether the log needs the same disk.
-    pub(super) is_beside_log: bool,
+    /// The directory of the log, unless that is in memory.
+    pub(super) data_dir: Option<PathBuf>,
 }
 
 /// A file of a series.
@@ -112,7 +112,7 @@ impl Series {
 
         // A server stops when it cannot write its log.
         let disk = statvfs(&self.directory)?;
-        let (room, mut budget) = if self.is_beside_log {
+        let (room, mut budget) = if self.is_beside_log()? {
             let free = disk.f_bavail * disk.f_frsize;
             (free / 2, disk.f_blocks * disk.f_frsize / DISK_PARTS)
         } else {
@@ -142,6 +142,14 @@ impl Series {
             }
         }
         Ok(path)
+    }
+
+    /// Whether the log needs the same file system.
+    fn is_beside_log(&self) -> io::Result<bool> {
+        let Some(data_dir) = &self.data_dir else {
+            return Ok(false);
+        };
+        Ok(data_dir.metadata()?.dev() == self.directory.metadata()?.dev())
     }
 
     /// Two restores may follow each other within a second.
@@ -191,7 +199,7 @@ mod tests {
             datacenter: "dc1".to_owned(),
             cluster: "a".to_owned(),
             retain: 2,
-            is_beside_log: true,
+            data_dir: None,
         }
     }
 
@@ -241,9 +249,10 @@ mod tests {
         let disk = statvfs(directory.path()).unwrap();
         let disk_bytes = disk.f_blocks * disk.f_frsize;
 
-        for (is_beside_log, kept) in [(false, 2), (true, 1)] {
+        let on_same_disk = tempfile::tempdir().unwrap();
+        for (data_dir, kept) in [(Path::new("/dev"), 2), (on_same_disk.path(), 1)] {
             let series = Series {
-                is_beside_log,
+                data_dir: Some(data_dir.to_owned()),
                 ..series(directory.path())
             };
             // The file is sparse.
