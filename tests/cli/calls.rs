@@ -56,9 +56,13 @@ fn calls_are_listed_at_a_client_agent_of_another_datacenter() {
     }
     check(&agent, "calls db", 0, "No single calls to db were reported");
 
-    one.member.http.put_json("/v1/traffic", &summary());
+    // The rates of `db` would depend on the time since its first summary.
+    let mut of_cache = summary();
+    of_cache["Process"] = "q".into();
+    of_cache["Services"][0]["Service"] = "cache".into();
+    one.member.http.put_json("/v1/traffic", &of_cache);
     let routes = "GET /c 100% 8.0 0% - - (other routes) 90.0% 2.0";
-    check(&agent, "top db -datacenter dc1", 0, routes);
+    check(&agent, "top cache -datacenter dc1", 0, routes);
 }
 
 #[test]
