@@ -74,7 +74,9 @@ fn long_docker_builds_both_images_with_the_public_cas() {
     engine.save(
         "compose.yaml",
         "services:
-          node: {build: {context: container/callboard, dockerfile: Containerfile}}
+          node:
+            build: {context: container/callboard, dockerfile: Containerfile}
+            environment: {CALLBOARD_CLIENT: 0.0.0.0}
           sidecar: {build: {context: container/callboard-sidecar, dockerfile: Containerfile}}",
     );
 
