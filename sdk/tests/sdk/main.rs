@@ -23,6 +23,7 @@ mod mesh;
 mod moved_keys;
 mod ownership;
 mod peers;
+mod plain_proxy;
 mod probes;
 mod quality;
 mod rate_limits;
