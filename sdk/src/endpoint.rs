@@ -33,7 +33,7 @@ use std::net::{IpAddr, SocketAddr};
 use callboard_proto::condition::Phase;
 use callboard_proto::ports;
 
-pub(crate) use backlog::{Arrival, QueueTooLong};
+pub(crate) use backlog::{Arrival, CallKind, QueueTooLong};
 pub(crate) use call_log::{CallLog, CallRecord, DeferredCall, EndedCall, PendingCall, Period};
 pub(crate) use clients::ClientId;
 pub use clock::Clock;

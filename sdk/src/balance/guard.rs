@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use super::request::PickRequest;
 use crate::endpoint::{
-    Arrival, CallLabel, CallRecord, DeferredCall, Endpoint, EndpointKey, EndpointStats, Expected,
-    Failure, LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall, QueueTooLong,
+    Arrival, CallKind, CallLabel, CallRecord, DeferredCall, Endpoint, EndpointKey, EndpointStats,
+    Expected, Failure, LONG_CALL_US, Length, OpenConnection, Outcome, PendingCall,
 };
 use crate::error::Rejection;
 use crate::snapshot::Member;
@@ -35,8 +35,8 @@ pub struct PickGuard {
     stream_since_us: Option<u64>,
     /// The time to its response, once that has begun.
     response_after_us: Option<u32>,
-    /// The calls that it competed with at its start, and itself; 0 unless it is a request.
-    queued: u32,
+    /// How it joined the queue of the endpoint; none unless it is a request.
+    arrival: Option<Arrival>,
     /// Shows a release that the call still waits.
     pending: Option<Arc<PendingCall>>,
     pub(crate) label: CallLabel,
@@ -83,7 +83,7 @@ impl PickGuard {
             expected: None,
             stream_since_us: None,
             response_after_us: None,
-            queued: 0,
+            arrival: None,
             pending: None,
             label: CallLabel::default(),
             is_used: false,
@@ -103,23 +103,11 @@ impl PickGuard {
         self.pending = self.stats().pending(&record);
     }
 
-    /// Decides whether a request may join the queue of the endpoint. If so, its end shows how long
-    /// that queue is. `describe` gets the calls that the request competes with, and itself.
+    /// Notes that a request joins the queue of the endpoint, so that its end shows how long that is.
     #[inline]
-    pub(crate) fn join_queue(
-        &mut self,
-        request: &PickRequest<'_>,
-        describe: impl FnOnce(u32) -> Arrival,
-    ) -> Result<(), QueueTooLong> {
-        let stats = self.member.stats();
-        let queued = u32::try_from(request.load_at(stats)).unwrap_or(u32::MAX);
-        if stats.backlog.may_refuse() {
-            stats
-                .backlog
-                .admit(describe(queued), stats.clock().micros())?;
-        }
-        self.queued = queued;
-        Ok(())
+    pub(crate) fn join_queue(&mut self, request: &PickRequest<'_>, kind: CallKind) -> Arrival {
+        let in_flight = u32::try_from(request.load_at(self.stats())).unwrap_or(u32::MAX);
+        *self.arrival.insert(Arrival { kind, in_flight })
     }
 
     /// Notes how long the call is expected to be. Call it right after the pick.
@@ -274,24 +262,40 @@ impl PickGuard {
     /// Records what the end of a request's wait says about the queue of the endpoint.
     #[inline]
     fn note_queue(&self, waited_us: u32, failure: Option<Failure>) {
-        if self.queued == 0 || self.is_long_poll(waited_us) {
+        let Some(arrival) = self.arrival else {
+            return;
+        };
+        // A queue of over a second makes every route look like a long poll.
+        let backlog = &self.stats().backlog;
+        if self.is_long_poll(waited_us) && !backlog.explains_wait(waited_us) {
+            return;
+        }
+
+        match failure {
+            Some(failure) if failure.is_unanswered() => self.note_loss(arrival, waited_us),
+            // A quick error may not have passed the queue.
+            Some(failure) if !failure.is_response() => {}
+            _ => backlog.answered(arrival, waited_us),
+        }
+    }
+
+    #[cold]
+    fn note_loss(&self, arrival: Arrival, waited_us: u32) {
+        if self.is_superseded() {
             return;
         }
 
         let stats = self.stats();
-        match failure {
-            Some(failure) if failure.is_unanswered() => {
-                // A call that was alone has not waited for any other of this caller.
-                if self.queued > 1 && !self.is_superseded() {
-                    let client = self.label.record.client;
-                    stats
-                        .backlog
-                        .lost(client, waited_us, stats.clock().micros());
-                }
-            }
-            // A quick error may not have passed the queue.
-            Some(failure) if !failure.is_response() => {}
-            _ => stats.backlog.answered(waited_us, self.queued),
+        if stats
+            .backlog
+            .lost(arrival, waited_us, stats.clock().micros())
+        {
+            tracing::warn!(
+                instance = self.endpoint().id(),
+                in_flight = arrival.in_flight,
+                waited_ms = waited_us / 1000,
+                "calls are lost in the queue of an instance"
+            );
         }
     }
 
@@ -424,7 +428,9 @@ impl PickGuard {
             self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
-            if !is_long_poll {
+            if is_long_poll {
+                self.note_queue(waited_us, Some(Failure::Cancelled));
+            } else {
                 self.stats().response_times().failed(waited_us, now_us);
             }
         }

@@ -20,7 +20,7 @@ use super::restart_wait::{WaitError, until_restarted};
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::{PickGuard, PickRequest};
-use crate::endpoint::{Arrival, DeferredCall, EndpointKey, Outcome, QueueTooLong, micros};
+use crate::endpoint::{CallKind, DeferredCall, EndpointKey, Outcome, QueueTooLong, micros};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
 use crate::retry::{ATTEMPT, may_try_another, repeats_max};
 use crate::route::CallView;
@@ -308,14 +308,22 @@ impl<'a> AttemptLog<'a> {
             return Err(format!("limit of {max} {unit} to the endpoint reached").into());
         }
 
-        if let Some(expected) = self.plan.expected {
-            let deadline = self.plan.limits.deadline;
-            picked.join_queue(request, |in_flight| Arrival {
-                in_flight,
-                time_left_us: deadline.and_then(Deadline::left).map_or(0, micros),
-                is_long: expected.is_long(),
-                client: self.plan.record.client,
-            })?;
+        let Some(expected) = self.plan.expected else {
+            return Ok(());
+        };
+        let kind = CallKind {
+            route: expected.route,
+            client: self.plan.record.client,
+        };
+        let arrival = picked.join_queue(request, kind);
+
+        let stats = picked.stats();
+        if stats.backlog.may_refuse() && self.plan.settings.overload_limit {
+            let time_left = self.plan.limits.deadline.and_then(Deadline::left);
+            let time_left_us = u32::try_from(time_left.map_or(0, micros)).unwrap_or(u32::MAX);
+            stats
+                .backlog
+                .admit(arrival, time_left_us, stats.clock().micros())?;
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ pub(crate) struct CallPlan<'a> {
     pub(super) destination: &'a Destination,
     /// Where the first attempt goes.
     pub(crate) target: CallTarget<'a>,
-    settings: &'a HttpSettings,
+    pub(super) settings: &'a HttpSettings,
     /// What the traffic summaries learn about each attempt.
     pub(super) record: CallRecord,
     pub(super) pick_request: PickRequest<'a>,

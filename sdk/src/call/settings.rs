@@ -32,6 +32,9 @@ pub struct HttpSettings {
     pub hedge: Option<HedgeSettings>,
     /// An adaptive limit on concurrent calls; off by default.
     pub limit: Option<LimitSettings>,
+    /// Whether an endpoint gets no more calls than it can serve, once calls are lost in its queue;
+    /// on by default. Further calls go elsewhere, or fail with [`super::Reason::Overloaded`].
+    pub overload_limit: bool,
     /// The limits of each endpoint.
     pub breaker: BreakerSettings,
     /// How responses are classified as successes and failures.
@@ -73,6 +76,7 @@ impl Default for HttpSettings {
             retry: RetryPolicy::default(),
             hedge: None,
             limit: None,
+            overload_limit: true,
             breaker: BreakerSettings::default(),
             judge: ResponseClassifier::default(),
         }

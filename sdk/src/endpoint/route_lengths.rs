@@ -36,7 +36,8 @@ pub(crate) enum Length {
 /// What is expected of one call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected {
-    route: u32,
+    /// The hash of its route.
+    pub(crate) route: u32,
     pub(crate) length: Length,
 }
 

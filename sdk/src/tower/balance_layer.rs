@@ -158,6 +158,12 @@ impl<K, C> BalanceLayer<K, C> {
         self
     }
 
+    /// Sets [`HttpSettings::overload_limit`], which is on by default.
+    pub fn overload_limit(mut self, is_on: bool) -> Self {
+        Arc::make_mut(&mut self.settings).overload_limit = is_on;
+        self
+    }
+
     /// Sets a retry budget that may be shared.
     pub fn budget(mut self, budget: Arc<RetryBudget>) -> Self {
         self.destination.budget = budget;

@@ -39,6 +39,8 @@ pub struct CallConfig {
     pub hedge: bool,
     /// Whether the number of concurrent requests adapts to the latency.
     pub adaptive_limit: bool,
+    /// Whether an instance gets no more requests than it can serve, once some are lost in its queue.
+    pub overload_limit: bool,
     /// Concurrent requests to one instance.
     #[serde(serialize_with = "shown::limit")]
     pub requests_max: u32,
@@ -92,6 +94,7 @@ impl Default for CallConfig {
             retries_per_second: 10,
             hedge: false,
             adaptive_limit: false,
+            overload_limit: true,
             requests_max: u32::MAX,
             connections_max: u32::MAX,
             pending_max: u32::MAX,
@@ -143,6 +146,10 @@ table! {
         /// Whether the number of concurrent requests adapts to the latency of the service; further
         /// ones are refused. Default: false.
         adaptive_limit: Option<bool>,
+        /// Whether an instance gets no more requests than it can serve, once some are lost in its
+        /// queue; further ones go elsewhere or are refused. The top-level table also decides for the
+        /// inbound port. Default: true.
+        overload_limit: Option<bool>,
         /// Concurrent requests to one instance; beyond that others are called. Default: no limit.
         requests_max: Option<u32>,
         /// Connections to one instance. Default: no limit.
@@ -255,6 +262,7 @@ impl CallsLayer {
                 .unwrap_or(defaults.retries_per_second),
             hedge: self.hedge.unwrap_or(defaults.hedge),
             adaptive_limit: self.adaptive_limit.unwrap_or(defaults.adaptive_limit),
+            overload_limit: self.overload_limit.unwrap_or(defaults.overload_limit),
             requests_max: self.requests_max.unwrap_or(defaults.requests_max),
             connections_max: self.connections_max.unwrap_or(defaults.connections_max),
             pending_max: self.pending_max.unwrap_or(defaults.pending_max),

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer};
 
 use super::address::ListenAddress;
+use super::calls::CallConfig;
 use super::service::{Role, missing_port};
 use super::settings::{InboundConfig, InboundListen};
 use super::table::table;
@@ -142,7 +143,11 @@ schema_as!(InboundAddress => NumberOrText);
 impl InboundLayer {
     /// Validates the `inbound` table, which configures the port in front of the local application,
     /// and fills in its defaults. Returns `None` if the application has no such port.
-    pub(super) fn finish(self, role: &Role) -> Result<Option<InboundConfig>, Error> {
+    pub(super) fn finish(
+        self,
+        role: &Role,
+        calls: &CallConfig,
+    ) -> Result<Option<InboundConfig>, Error> {
         let has_port_protocol = matches!(role, Role::Instance(service)
             if service.ports.iter().any(|named| named.protocol.is_some()));
         // `mesh` is not among these, because it also gives a certificate to a mere caller.
@@ -201,6 +206,7 @@ impl InboundLayer {
             listen,
             protocol,
             requests_max: self.requests_max.unwrap_or(u32::MAX),
+            overload_limit: calls.overload_limit,
             mesh: self.mesh,
             expose: self.expose,
             trusted_edges: match self.trusted_edges {

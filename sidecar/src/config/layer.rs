@@ -359,7 +359,7 @@ impl Layer {
 
         let role = self.service.finish()?;
         let mesh = self.inbound.mesh;
-        let inbound = self.inbound.finish(&role)?;
+        let inbound = self.inbound.finish(&role, &calls)?;
         let (service, caller) = match role {
             Role::Unnamed => (None, None),
             Role::Caller(name) => (None, Some(CallerConfig { name, mesh })),

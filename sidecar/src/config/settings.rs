@@ -326,6 +326,8 @@ pub(crate) struct InboundConfig {
     /// Concurrent requests; further ones are refused.
     #[serde(serialize_with = "shown::limit")]
     pub(crate) requests_max: u32,
+    /// `overload_limit` of the top-level table `calls`.
+    pub(crate) overload_limit: bool,
     /// Whether callers need a certificate of the registry's CA, and the permission of its
     /// intentions.
     pub(crate) mesh: bool,

@@ -238,6 +238,7 @@ impl Directory {
         let calls = CallConfig {
             // Do not retry here. The remote caller does, and retries on both sides would multiply.
             attempts: 1,
+            overload_limit: inbound.overload_limit,
             send_proxy_protocol: inbound.send_proxy_protocol,
             ..CallConfig::default()
         };
@@ -385,6 +386,7 @@ impl Directory {
             // The client has chosen this one host, and repeats its requests as it sees fit.
             calls: CallConfig {
                 attempts: 1,
+                overload_limit: self.on_demand_settings.calls.overload_limit,
                 ..CallConfig::default()
             },
         };

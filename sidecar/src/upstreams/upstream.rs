@@ -99,6 +99,7 @@ impl Settings {
             },
             hedge: calls.hedge.then(HedgeSettings::default),
             limit: calls.adaptive_limit.then(LimitSettings::default),
+            overload_limit: calls.overload_limit,
             breaker: BreakerSettings::default()
                 .requests_max(calls.requests_max)
                 .connections_max(calls.connections_max)

@@ -162,7 +162,7 @@ impl EndpointStats {
         // An ejection would move a popular key, and so overload the next endpoint. Limits move only
         // the calls that are too many.
         let has_met_queue = label.is_shed
-            || (call.is_unanswered && self.backlog.explains_loss(label.record.took_us));
+            || (call.is_unanswered && self.backlog.explains_wait(label.record.took_us));
         if call.has_hash_key && has_met_queue && service.is_popular(self.key.0) {
             return true;
         }

@@ -58,6 +58,10 @@ struct Site {
 
 impl Site {
     fn start(shape: Shape, policy: &Policy) -> Self {
+        Self::with_settings(shape, policy, HttpSettings::default())
+    }
+
+    fn with_settings(shape: Shape, policy: &Policy, mut settings: HttpSettings) -> Self {
         let registry = Registry::start();
         for port in 1..=shape.instances {
             registry.add("web", &format!("web-{port}"), port as u16);
@@ -65,7 +69,6 @@ impl Site {
 
         let workers = vec![vec![Instant::now(); shape.workers]; shape.instances];
         let workers = Arc::new(Mutex::new(workers));
-        let mut settings = HttpSettings::default();
         settings.pool.dialer = serve(shape, Arc::clone(&workers));
 
         let callers = (0..shape.callers).map(|_| {
@@ -270,7 +273,7 @@ fn a_stall_costs_hardly_more_than_the_call_that_finds_it() {
 
 #[test]
 #[ignore = "slow: cargo verify"]
-fn calls_that_are_lost_without_a_queue_cause_hardly_any_refusal() {
+fn calls_that_are_lost_without_a_queue_cause_no_refusal() {
     let near_the_patience = || 8.0 + 2.1 * fastrand::f64();
     let long_tail = || exponential() * 4.0;
     let some_hang = || {
@@ -294,10 +297,8 @@ fn calls_that_are_lost_without_a_queue_cause_hardly_any_refusal() {
                 site.call(rate, 1500.0 / rate, || None).await;
 
                 let tally = site.tally().await;
-                // At a low rate, three calls in a row are sometimes lost by chance.
-                let refused_max = if rate < 10.0 { 0.3 } else { 0.0 };
                 assert!(
-                    tally.lost > 0.0 && tally.refused <= refused_max,
+                    tally.lost > 0.0 && tally.refused == 0.0,
                     "{instances} instances, {rate} calls a second: {tally:.1?}"
                 );
             });
@@ -328,10 +329,8 @@ fn calls_that_are_cancelled_together_cause_no_refusal() {
 }
 
 #[test]
-fn a_service_that_has_hung_gets_its_calls_again_within_a_second() {
-    // Slow calls raise the limit slowly, and a few more that arrive together are still refused.
-    for (work_ms, bad_max) in [(10, 0.0), (400, 4.0)] {
-        let work = Duration::from_millis(work_ms);
+fn a_stall_of_the_only_instance_causes_no_refusal() {
+    for work in [10, 400].map(Duration::from_millis) {
         run(|| async move {
             let shape = Shape {
                 instances: 1,
@@ -343,12 +342,34 @@ fn a_service_that_has_hung_gets_its_calls_again_within_a_second() {
             site.call(50.0, 2.0, || None).await;
 
             site.stall(0, Duration::from_secs(6));
-            site.call(50.0, 7.0, || None).await;
-            assert!(site.tally().await.refused > 0.0, "{work:?}");
+            site.call(50.0, 8.0, || None).await;
+            let tally = site.tally().await;
+            assert!(
+                tally.lost > 0.0 && tally.refused == 0.0,
+                "{work:?}: {tally:.1?}"
+            );
+        });
+    }
+}
 
-            site.call(50.0, 4.0, || None).await;
-            let after = site.tally().await;
-            assert!(after.bad() <= bad_max, "{work:?}: {after:.1?}");
+#[test]
+fn the_limit_can_be_turned_off() {
+    for overload_limit in [true, false] {
+        run(|| async move {
+            let shape = Shape {
+                instances: 1,
+                ..SLOW
+            };
+            let settings = HttpSettings {
+                overload_limit,
+                ..HttpSettings::default()
+            };
+            let mut site = Site::with_settings(shape, &Policy::default(), settings);
+            site.load(0.5, 2.0).await;
+            site.load(2.0, 6.0).await;
+
+            let tally = site.tally().await;
+            assert_eq!(tally.refused > 0.0, overload_limit, "{tally:.1?}");
         });
     }
 }

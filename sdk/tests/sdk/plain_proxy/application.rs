@@ -57,12 +57,10 @@ impl Application {
             Kind::Hangs(share) if call.fate < share => std::future::pending().await,
             Kind::Fails(share, status) if call.fate < share => return with_status(status),
             Kind::LongPoll(time) => sleep(time.mul_f64(call.fate)).await,
-            Kind::CallsItself => {
-                if !call_itself(Call { route: 0, ..call }).await {
-                    return with_status(502);
-                }
-            }
             _ => {}
+        }
+        if kind == Kind::CallsItself && !call_itself(Call { route: 0, ..call }).await {
+            return with_status(502);
         }
 
         let finishes_abandoned = matches!(
@@ -133,6 +131,7 @@ pub(super) fn slow_body(time: Duration) -> Body {
     const PIECES: u32 = 4;
 
     let piece = |()| Ok(Frame::data(Bytes::from_static(&[0; 1024])));
-    let pieces = futures_util::stream::iter(0..PIECES).then(move |_| sleep(time / PIECES).map(piece));
+    let pieces =
+        futures_util::stream::iter(0..PIECES).then(move |_| sleep(time / PIECES).map(piece));
     BodyExt::boxed(StreamBody::new(pieces))
 }

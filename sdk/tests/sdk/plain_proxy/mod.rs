@@ -12,10 +12,11 @@ mod world;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use calls::Call;
 use proxies::{End, Side};
-use world::World;
+use world::{Client, Kind, Room, Route, Spread, World};
 
 /// A suspicion is tested with so many further draws of the world's calls. The losses of one run
 /// come in clusters, so only the difference between runs shows what chance can do.
@@ -172,5 +173,43 @@ fn no_route_and_no_client_does_worse_than_with_round_robin() {
         }
         failed.push(seed);
     }
-    assert!(failed.is_empty(), "{} of {count} worlds: {failed:?}", failed.len());
+    assert!(
+        failed.is_empty(),
+        "{} of {count} worlds: {failed:?}",
+        failed.len()
+    );
+}
+
+#[test]
+fn a_hung_route_costs_a_healthy_one_no_call() {
+    let route = |kind, share| Route {
+        kind,
+        work: Duration::from_millis(400),
+        spread: Spread::Steady,
+        share,
+    };
+    let client = Client {
+        proxy: 0,
+        has_address: false,
+        calls_per_second: 13.0,
+        burst: 1,
+        patience: Duration::from_secs(2),
+        sends_deadline: false,
+        cancels: 0.0,
+        leaves_unread: false,
+    };
+    let world = Arc::new(World {
+        length: Duration::from_secs(20),
+        round_trips: vec![Duration::ZERO],
+        room: Room::Unlimited,
+        is_http2: false,
+        connection_age_max: None,
+        routes: vec![route(Kind::Ordinary, 0.25), route(Kind::Hangs(1.0), 0.75)],
+        clients: vec![client],
+        events: Vec::new(),
+    });
+
+    let healthy = tally(Group::Route(0), &run_both(&world, 0));
+    assert!(healthy.calls > 40, "{healthy:?}");
+    assert_eq!(healthy.harmed + healthy.failed_on_both, 0, "{healthy:?}");
 }

@@ -28,6 +28,9 @@ use super::world::{Kind, World};
 const PATHS: [&str; 4] = ["/users", "/orders", "/search", "/reports"];
 /// The header by which a server finds its call among those that were sent.
 const CALL_NUMBER: &str = "call";
+/// The step of tokio's timers. A client leaves one step after its patience. Otherwise a response in
+/// its last step would win against the timeout only on the side that has fewer tasks to pass.
+const TICK: Duration = Duration::from_millis(1);
 /// How long a client holds a response that it does not read.
 const UNREAD_FOR: Duration = Duration::from_secs(3);
 
@@ -107,13 +110,12 @@ pub(super) async fn run(world: &Arc<World>, calls: &[Call], side: Side) -> Vec<E
         if began.elapsed() < call.at {
             tokio::time::sleep_until(began + call.at).await;
         }
-        let calling = timeout(call.patience, Arc::clone(&site).call(*call));
-        running.push(tokio::spawn(calling));
+        running.push(tokio::spawn(Arc::clone(&site).call_in_time(*call)));
     }
 
     let mut ends = Vec::new();
     for call in running {
-        ends.push(call.await.unwrap().unwrap_or(End::Late));
+        ends.push(call.await.unwrap());
     }
     ends
 }
@@ -121,6 +123,14 @@ pub(super) async fn run(world: &Arc<World>, calls: &[Call], side: Side) -> Vec<E
 impl Site {
     fn world(&self) -> &World {
         &self.application.world
+    }
+
+    async fn call_in_time(self: Arc<Self>, call: Call) -> End {
+        let began = Instant::now();
+        let end = timeout(call.patience + TICK, self.call(call)).await;
+        end.ok()
+            .filter(|_| began.elapsed() <= call.patience)
+            .unwrap_or(End::Late)
     }
 
     /// Boxed, because a call may make another one.
@@ -155,7 +165,7 @@ impl Site {
             request = request.extension(SourceAddress(address.into()));
         }
         if client.sends_deadline && !call.is_cancelled {
-            request = request.extension(Deadline::after(call.patience));
+            request = request.extension(Deadline::after(call.patience + TICK));
         }
 
         match self.world().routes[call.route].kind {
@@ -175,7 +185,10 @@ impl Site {
         let call = self.sent.lock()[number.parse::<usize>().unwrap()];
         if request.into_body().collect().await.is_err() {
             // The client has left during its upload.
-            return Response::builder().status(400).body(Empty::new().boxed()).unwrap();
+            return Response::builder()
+                .status(400)
+                .body(Empty::new().boxed())
+                .unwrap();
         }
 
         let application = Arc::clone(&self.application);
@@ -218,7 +231,8 @@ async fn accept(site: Weak<Site>, mut listener: MemoryListener) {
             let mut server = auto::Builder::new(TokioExecutor::new());
             // Plain round robin has no connections here, and so meets none of their limits.
             server.http2().max_concurrent_streams(None);
-            let mut connection = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
+            let mut connection =
+                std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
 
             // A connection also ends with an error when its client gives up.
             if timeout(age_max, connection.as_mut()).await.is_err() {

@@ -56,7 +56,12 @@ impl Cluster {
     pub(super) fn play(&self, world: &Arc<World>, began: Instant) {
         for event in &world.events {
             let instances = world.round_trips.len();
-            tokio::spawn(happen(self.registry.clone(), event.clone(), instances, began));
+            tokio::spawn(happen(
+                self.registry.clone(),
+                event.clone(),
+                instances,
+                began,
+            ));
         }
     }
 }
@@ -88,7 +93,10 @@ async fn happen(registry: Registry, event: Event, instances: usize, began: Insta
 
 async fn deploy_neighbor(registry: &Registry, stop: Instant, start: Instant) {
     let client = registry.client().unwrap();
-    let neighbor = Service::new("neighbor").address("127.0.0.1").port(1).in_background();
+    let neighbor = Service::new("neighbor")
+        .address("127.0.0.1")
+        .port(1)
+        .in_background();
 
     let old = client.register(neighbor.clone()).await.unwrap();
     sleep_until(stop).await;
@@ -96,7 +104,7 @@ async fn deploy_neighbor(registry: &Registry, stop: Instant, start: Instant) {
 
     sleep_until(start).await;
     let _new = client.register(neighbor).await.unwrap();
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 fn server_of(instance: usize) -> String {
