@@ -13,6 +13,7 @@ use callboard_proto::api::query::Consistency;
 use callboard_proto::site::{HostState, Installed, Placement, Site, SiteChange, Stage, Unit};
 use callboard_registry::Registry;
 
+use super::moved::Arrival;
 use super::tokens::Tokens;
 use super::write::{self, Change};
 use crate::api::Api;
@@ -140,13 +141,29 @@ pub(super) async fn report(call: &mut Call<'_>) -> Result<Response, Failure> {
             secrets: BTreeMap::new(),
         };
         let state = update.state_after(&report)?;
+
+        let arrival = Arrival {
+            registry,
+            site: host.site(registry)?,
+            is_local: host.datacenter.eq_ignore_ascii_case(call.api.datacenter()),
+            host: &host.name,
+            state: &state,
+        };
+        let left_behind = arrival.left_behind();
+        let revoked = left_behind.iter().flat_map(|it| it.tokens.clone());
+        update.tokens.delete(revoked);
+
         let change = Change {
             site: SiteChange::Host(host.name.clone(), Arc::new(state)),
             tokens: update.tokens.writes,
         };
-        Ok((change, update.secrets))
+        Ok((change, (update.secrets, left_behind)))
     };
-    let secrets = write::change(call, &host.datacenter, decide).await?;
+    let (secrets, left_behind) = write::change(call, &host.datacenter, decide).await?;
+
+    for former in left_behind {
+        former.deregister(call).await?;
+    }
     Ok(json(&secrets, call.pretty()))
 }
 
@@ -179,7 +196,8 @@ impl Update<'_> {
         for (service, reported) in &report.units {
             let former = former_units.remove(service);
             let Some(unit) = site.description.unit(service, &self.host.name) else {
-                // A service that was removed keeps its token until the host has stopped it.
+                // A service that was removed keeps its token until the host has stopped it, unless
+                // it has moved.
                 if let Some(former) = former {
                     state.units.insert(service.clone(), former);
                 } else {

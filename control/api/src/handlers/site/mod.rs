@@ -2,11 +2,13 @@
 //!
 //! The leader of the primary datacenter serves all of it, because it writes the intentions and the
 //! tokens that follow. `file` applies and reads descriptions, `host` serves the hosts, `joining`
-//! admits new ones, and `status` compares. All changes go through `write`.
+//! admits new ones, `moved` shuts out former instances, and `status` compares. All changes go
+//! through `write`.
 
 mod file;
 mod host;
 mod joining;
+mod moved;
 mod status;
 mod tokens;
 mod write;
