@@ -14,6 +14,7 @@ mod ejection;
 mod failure;
 mod history;
 mod latency;
+mod liveness;
 mod load;
 mod load_table;
 mod outlier;
@@ -42,6 +43,7 @@ pub use ejection::Ejection;
 pub(crate) use failure::Class;
 pub(crate) use history::Evidence;
 pub use latency::Latency;
+pub(crate) use liveness::SILENCE_LAG_MS;
 pub use load::{EndpointLoad, Load, Report};
 pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
@@ -69,8 +71,8 @@ pub enum Health {
     /// At least one check warns; the instance is called by its warning weight.
     Warning,
     /// At least one check is critical; the instance is not called, unless a panic threshold is set
-    /// ([`crate::balance::BalancerSettings::panic_threshold`]), or its checks have only timed out and
-    /// no other instance is left.
+    /// ([`crate::balance::BalancerSettings::panic_threshold`]), or no other instance is left and
+    /// it is only [busy](Endpoint::is_busy) or [silent](Endpoint::is_silent).
     Critical,
 }
 
@@ -115,12 +117,37 @@ pub struct Endpoint {
     pub(crate) is_in_maintenance: bool,
     /// Whether it is critical only because checks have timed out.
     pub(crate) is_busy: bool,
-    /// Whether it is critical because the registry gets no sign of life from it or from its node.
-    pub(crate) is_unresponsive: bool,
-    /// Whether that means more than being busy: its process or its host is gone.
-    pub(crate) is_lost: bool,
+    /// What the registry no longer hears, if no check of the instance has said no.
+    pub(crate) silence: Option<Silence>,
+    pub(crate) indexes: RowIndexes,
     /// Whether it is critical because it starts, or stops as planned.
     pub(crate) phase: Phase,
+}
+
+/// What the registry no longer hears.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// The heartbeats of the instance.
+    Heartbeats,
+    /// The control node on its host.
+    Node,
+}
+
+/// The registry's indexes of a row, which tell a caller without a history what came first.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(crate) struct RowIndexes {
+    pub(crate) registered: u64,
+    /// Of the last change of the registration, such as a new tag.
+    pub(crate) changed: u64,
+    /// Of the first of its checks that are critical now.
+    pub(crate) failed: u64,
+}
+
+/// Other indexes alone, as after a restore, are no change of an endpoint.
+impl PartialEq for RowIndexes {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -169,8 +196,8 @@ impl Endpoint {
             is_suspect: false,
             is_in_maintenance: false,
             is_busy: false,
-            is_unresponsive: false,
-            is_lost: false,
+            silence: None,
+            indexes: RowIndexes::default(),
             phase: Phase::Running,
         }
     }
@@ -363,6 +390,19 @@ impl Endpoint {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.is_busy
+    }
+
+    /// Reports whether it is critical only because the registry hears nothing from it or from its
+    /// node. That says nothing of the application, so it gets calls while no other is healthy.
+    #[inline]
+    #[must_use]
+    pub fn is_silent(&self) -> bool {
+        self.silence.is_some()
+    }
+
+    /// Reports whether it is called with mutual TLS, which no other program at its port can accept.
+    pub(crate) fn proves_identity(&self) -> bool {
+        self.mesh_service.is_some() || self.proxied.is_some()
     }
 
     /// Returns the effective weight for the current health: 0 while critical or drained.

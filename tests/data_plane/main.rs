@@ -22,6 +22,7 @@
 //! | `release_course` | how releases end with bad versions, few calls or no reports; the manual's scripts |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
+//! | `silence` | instances that the registry hears nothing from: a lost node, a lost host, a move |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
 mod acme;
@@ -54,6 +55,7 @@ mod release_steering;
 mod replacement;
 mod shards;
 mod sidecar;
+mod silence;
 mod stranger;
 mod traces;
 mod unenforced;

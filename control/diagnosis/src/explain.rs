@@ -254,6 +254,8 @@ fn instance_rows(
             let share = share(shares, name, &found);
             let reason = if share > 0.0 && found.is_busy() {
                 "none is healthy, and its check has only timed out".to_owned()
+            } else if share > 0.0 && found.is_silent() {
+                "none is healthy, and the registry has only lost contact with it".to_owned()
             } else if share > 0.0 {
                 String::new()
             } else if is_reached {

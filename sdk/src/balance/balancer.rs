@@ -21,6 +21,7 @@ use super::localities::{Localities, ShareBasis};
 use super::policy::Policy;
 use super::request::PickRequest;
 use super::restart::Outlook;
+use super::role::Role;
 use super::settings::BalancerSettings;
 use super::source::SnapshotSource;
 use super::subset::{Ordinal, Subset};
@@ -62,6 +63,8 @@ pub(super) struct Shared {
     pub(super) newest: Mutex<Newest>,
     /// Serializes the builds of pickers, and carries the subset from one picker to the next.
     pub(super) building: Mutex<Subset>,
+    /// The instances whose role another has taken.
+    pub(super) role: Mutex<Role>,
     /// The pick counters; each is 0 until its first use.
     counters: Box<[Counter]>,
     counters_started: AtomicU64,
@@ -147,6 +150,7 @@ impl Balancer {
                 seed,
                 newest: Mutex::new(newest),
                 building: Mutex::default(),
+                role: Mutex::default(),
                 counters,
                 counters_started: AtomicU64::new(0),
                 has_bounds,
@@ -258,14 +262,27 @@ impl Balancer {
         read: impl FnOnce(&Arc<Member>) -> R,
     ) -> Result<R, NoEndpoint> {
         let current = self.shared.current.load();
-        let member = match &current.localities {
-            Some(localities) => localities.pick(&current.snapshot, request, self.shared.counter()),
-            None => None,
-        };
-
-        match member {
+        match current.pick(request, self.shared.counter()) {
+            Some(member) if member.has_ended() => self.choose_anew(request, read),
             Some(member) => Ok(read(member)),
             None => Err(self.no_endpoint(&current.snapshot, request.tried().len())),
+        }
+    }
+
+    /// Chooses with new pickers. No snapshot announces the end of a silent instance's process.
+    #[cold]
+    fn choose_anew<R>(
+        &self,
+        request: &PickRequest<'_>,
+        read: impl FnOnce(&Arc<Member>) -> R,
+    ) -> Result<R, NoEndpoint> {
+        self.shared.newest.lock().is_built = false;
+        self.build_picker();
+
+        let current = self.shared.current.load();
+        match current.pick(request, self.shared.counter()) {
+            Some(member) if !member.has_ended() => Ok(read(member)),
+            _ => Err(self.no_endpoint(&current.snapshot, request.tried().len())),
         }
     }
 
@@ -319,6 +336,14 @@ impl Balancer {
             index: snapshot.index(),
             age: self.age(),
         }
+    }
+}
+
+impl Current {
+    #[inline]
+    fn pick(&self, request: &PickRequest<'_>, counter: PickCounter<'_>) -> Option<&Arc<Member>> {
+        let localities = self.localities.as_ref()?;
+        localities.pick(&self.snapshot, request, counter)
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::endpoint_set::EndpointSet;
+use super::role::Role;
 use super::settings::BalancerSettings;
 use super::subset::{Ordinal, ServerPlace, Subset};
 use crate::snapshot::{Member, Snapshot};
@@ -19,17 +20,19 @@ type Row<'a> = (u32, &'a Arc<Member>);
 ///
 /// Usually these are all healthy endpoints ([`EndpointSet::whole`]). Four steps can change that:
 ///
-/// 1. The filter `settings.only` removes endpoints.
+/// 1. The filter `settings.only` removes endpoints, also those that have lost that `role`.
 /// 2. Subsetting keeps those that are assigned to the client with the ordinal `client`, unless none
 ///    of them is healthy. `subset` holds the assignment, and is updated to this snapshot.
 /// 3. If too few of the rest are healthy, panic mode adds the critical ones, as in Envoy. With a
 ///    threshold of 50 % and two of five healthy, all five are returned.
-/// 4. If none is healthy, those whose checks have only timed out are added: they may just be busy.
+/// 4. If none is healthy, those are added that are only busy or silent: no check has said no.
 ///
 /// A *drained* endpoint, one with no weight even while it passes, takes no part in these steps.
+/// Neither does a silent one whose process has ended.
 pub(super) fn candidates(
     settings: &BalancerSettings,
     snapshot: &Arc<Snapshot>,
+    role: &Role,
     subset: &mut Subset,
     client: Ordinal,
 ) -> EndpointSet {
@@ -49,6 +52,7 @@ pub(super) fn candidates(
         .iter()
         .filter_map(|at| snapshot.member(*at as usize).map(|member| (*at, member)))
         .filter(|(_, member)| !is_drained(member) && meets_filter(settings, member))
+        .filter(|(_, member)| !role.excludes(member.endpoint()) && !member.has_ended())
         .collect();
     if let Some(size) = settings.subset {
         let places = rows.iter().map(|row| place_of(snapshot, row)).collect();
@@ -65,7 +69,8 @@ pub(super) fn candidates(
     // A critical endpoint has an effective weight of 0, so `part` leaves it out. Steps 3 and 4
     // give it its configured weight instead.
     let weighted = rows.into_iter().map(|(at, member)| {
-        let is_last_resort = healthy == 0 && member.endpoint().is_busy;
+        let may_serve = member.endpoint().is_busy || member.endpoint().is_silent();
+        let is_last_resort = healthy == 0 && may_serve;
         let weight = match member.endpoint().weight_effective() {
             0 if is_panic || is_last_resort => member.endpoint().weight(),
             weight => weight,

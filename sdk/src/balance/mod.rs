@@ -52,6 +52,7 @@ pub(crate) mod probe_targets;
 mod ready;
 mod request;
 mod restart;
+mod role;
 mod settings;
 mod slow_start;
 mod source;

@@ -12,6 +12,7 @@ use super::balancer::{Balancer, Current, Newest, Shared};
 use super::candidates::candidates;
 use super::localities::Localities;
 use super::subset::Ordinal;
+use crate::endpoint::Endpoint;
 use crate::snapshot::Snapshot;
 
 impl Balancer {
@@ -20,6 +21,11 @@ impl Balancer {
         let newest = self.shared.newest.lock();
         let now_ms = newest.snapshot.ejections().clock().exact();
         newest.outlook.is_restarting(now_ms)
+    }
+
+    /// Returns whether another instance has taken the role for which it has chosen an endpoint.
+    pub(crate) fn is_replaced(&self, endpoint: &Endpoint) -> bool {
+        self.shared.role.lock().is_replaced(endpoint)
     }
 
     /// Counts a call that waits for the restart, until the result is dropped.
@@ -74,12 +80,17 @@ impl Balancer {
                 return;
             }
 
+            let mut role = shared.role.lock();
+            role.follow(&inputs.snapshot, shared.settings.only.as_ref());
             let candidates = candidates(
                 &shared.settings,
                 &inputs.snapshot,
+                &role,
                 &mut subset,
                 inputs.client,
             );
+            drop(role);
+
             let previous = shared.current.load_full();
             let localities = Localities::build(
                 &shared.settings,

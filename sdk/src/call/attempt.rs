@@ -20,10 +20,10 @@ use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use super::plan::{CallPlan, CallTarget};
 use super::response_end::record_response;
-use super::server_watch::{BUSY_PATIENCE, LOOK_EVERY, Lasting, SERVER_IS_DEAD};
+use super::server_watch::{HOST_IS_LOST, LOOK_EVERY, has_lost_host};
 use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
-use crate::endpoint::{DeferredCall, EndpointKey, EndpointStats, Outcome};
+use crate::endpoint::{DeferredCall, EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason, Rejection};
 use crate::load::{self, Undelivered};
 use crate::net::{
@@ -192,7 +192,7 @@ impl<T> AttemptSettings<'_, T> {
                 } else {
                     Instant::now()
                 };
-                self.await_response(sending, sent_at, limit, upload, open.picked.stats())
+                self.await_response(sending, sent_at, limit, upload, open.picked.member())
                     .await
             };
             let mut failure = match result {
@@ -367,18 +367,17 @@ impl<T> AttemptSettings<'_, T> {
         Backup { copy, head, upload }
     }
 
-    /// Waits for the response headers, until `limit`, the response timeout or the death of the
-    /// server. The last two are put off whenever the request body moves, so that they do not cut a
-    /// long upload.
+    /// Waits for the response headers, until `limit`, the response timeout or the loss of the
+    /// server's host. The timeout is put off whenever the request body moves, so that it does not
+    /// cut a long upload.
     async fn await_response<B: RequestBody, F: Future>(
         &self,
         mut sending: Pin<&mut F>,
         mut waits_since: Instant,
         limit: Option<TimeLimit>,
         upload: Option<&Upload<B>>,
-        server: &EndpointStats,
+        server: &Member,
     ) -> Result<F::Output, TimeLimit> {
-        let mut silence = Lasting::default();
         let mut now = waits_since;
         loop {
             let look_at = now + LOOK_EVERY;
@@ -393,7 +392,6 @@ impl<T> AttemptSettings<'_, T> {
                 && moved_at > waits_since
             {
                 waits_since = moved_at;
-                silence.end();
             }
 
             if let Some(due) = self.response_limit(limit, waits_since)
@@ -401,11 +399,11 @@ impl<T> AttemptSettings<'_, T> {
             {
                 return Err(due);
             }
-            if silence.has_lasted(server.is_given_up(), BUSY_PATIENCE) {
+            if server.stats().is_given_up() && has_lost_host(server.endpoint()) {
                 return Err(TimeLimit {
                     at: now,
                     reason: Reason::Broken,
-                    cause: SERVER_IS_DEAD,
+                    cause: HOST_IS_LOST,
                 });
             }
         }

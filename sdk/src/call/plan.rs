@@ -25,6 +25,7 @@ use crate::balance::{Balancer, Key, PickGuard, PickRequest};
 use crate::endpoint::{CallRecord, ClientId, EjectionState, EndedCall, Expected, Failure};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
+use crate::net::is_refusal;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
 use crate::route::{CallView, Chosen, SourceAddress, Spelling};
 
@@ -337,6 +338,10 @@ impl<'a> CallPlan<'a> {
         reason: Reason,
         cause: Cause,
     ) -> Attempt {
+        if reason == Reason::Connect && is_refusal(&*cause) {
+            picked.member().record_refusal();
+        }
+
         Attempt {
             begun: begun - self.begun,
             took: begun.elapsed(),

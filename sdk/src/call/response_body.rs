@@ -144,7 +144,8 @@ impl<B: RequestBody> ResponseBody<B> {
     }
 
     /// For an upgraded connection, such as a WebSocket, which only the application can close.
-    /// Resolves when the endpoint is dead or has lost its tag, and another can take its place.
+    /// Resolves when the endpoint has lost its host or its tag, or is frozen, and another can take
+    /// its place.
     pub fn server_lost(&self) -> impl Future<Output = ()> + Send + use<B> {
         let mut watch = StreamWatch::new(self.watch_server(), self.0.0.watch.targets.clone());
         std::future::poll_fn(move |cx| watch.poll_end(cx).map(drop))

@@ -1,9 +1,9 @@
-//! Decides when a connection or a stream has outlived its use: its instance is dead, has lost the
-//! role for which it was chosen, or has left. The sidecar uses it too.
+//! Decides when a connection or a stream has outlived its use: its host is gone, or its instance has
+//! lost the role for which it was chosen, or has left. The sidecar uses it too.
 //!
-//! TCP cannot tell: a lost host takes a quarter of an hour to fail a write, a frozen process
-//! acknowledges keepalives, and a former primary is alive. But the registry knows within seconds.
-//! While that is away, the snapshots stay as they are, and so do the connections.
+//! The registry's silence alone ends nothing, because it says nothing of the application. A process
+//! that has ended needs no rule either: its kernel closes the connections. While the registry is
+//! away, the snapshots stay as they are, and so do the connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +12,19 @@ use tokio::time::Instant;
 
 use super::resolved_rules::TargetView;
 use crate::endpoint::Endpoint;
+use crate::net::is_unresponsive;
 use crate::snapshot::Member;
 
 /// How long a connection outlives the removal or the maintenance of its instance by default.
 pub const REMOVED_GRACE: Duration = Duration::from_secs(30);
 /// The time between two looks at a connection or a call.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a connection outlives the last sign of life of a lost instance.
-const LOST_PATIENCE: Duration = Duration::from_secs(5);
-/// The same for a call on which a busy server may still work.
-pub(super) const BUSY_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a quiet subscription stays at an instance whose checks time out.
+const BUSY_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The cause of the failure of a silent call.
-pub(super) const SERVER_IS_DEAD: &str =
-    "the instance is silent, and the registry gets no sign of life from it";
+/// The cause of the failure of a call whose host is gone.
+pub(super) const HOST_IS_LOST: &str =
+    "the instance is not healthy, and its host acknowledges no packet";
 
 /// What is open at an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,9 +41,12 @@ pub enum Carried {
 /// Why a connection or a stream ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Ending {
-    /// Its instance is dead, and another can take its place.
-    #[error("{SERVER_IS_DEAD}")]
-    Dead,
+    /// Its host is gone, and another instance can take its place.
+    #[error("{HOST_IS_LOST}")]
+    LostHost,
+    /// It is a quiet subscription, its instance may be frozen, and another is healthy.
+    #[error("the instance sends nothing, and its checks time out")]
+    Frozen,
     /// Its instance no longer has its role, and another has.
     #[error(
         "the instance has lost the tag or filter for which it was chosen, and another one has it"
@@ -57,16 +59,16 @@ pub enum Ending {
 
 /// For how long a condition has held, counted from the first look that saw it.
 #[derive(Debug, Default)]
-pub(super) struct Lasting(Option<Instant>);
+struct Lasting(Option<Instant>);
 
 impl Lasting {
     #[inline]
-    pub(super) fn end(&mut self) {
+    fn end(&mut self) {
         self.0 = None;
     }
 
     /// Notes whether the condition `holds`, and returns whether it has done so for `patience`.
-    pub(super) fn has_lasted(&mut self, holds: bool, patience: Duration) -> bool {
+    fn has_lasted(&mut self, holds: bool, patience: Duration) -> bool {
         if !holds {
             self.end();
             return false;
@@ -81,9 +83,10 @@ pub struct ServerWatch {
     /// The instance as it was when it was chosen.
     pub(super) member: Arc<Member>,
     carried: Carried,
-    silent_and_lost: Lasting,
-    silent_and_busy: Lasting,
+    quiet_and_busy: Lasting,
     away: Lasting,
+    /// The service whose registry would now remove the instance for its silence alone.
+    expires_from: Option<Arc<str>>,
 }
 
 /// Where an instance stands among the targets of its caller.
@@ -101,9 +104,9 @@ impl ServerWatch {
         Self {
             member,
             carried,
-            silent_and_lost: Lasting::default(),
-            silent_and_busy: Lasting::default(),
+            quiet_and_busy: Lasting::default(),
             away: Lasting::default(),
+            expires_from: None,
         }
     }
 
@@ -116,8 +119,7 @@ impl ServerWatch {
     /// Notes that data has come from the instance. Data for it proves nothing: the kernel takes that.
     #[inline]
     pub fn heard(&mut self) {
-        self.silent_and_lost.end();
-        self.silent_and_busy.end();
+        self.quiet_and_busy.end();
     }
 
     /// Returns why the connection should end now. Ask about once a second. `targets` is none while
@@ -129,24 +131,23 @@ impl ServerWatch {
     ) -> Option<Ending> {
         let targets = targets?;
         let has_successor = || targets.iter().any(takes_calls);
+        let standing = self.standing(targets);
+        let liveness = &self.member.stats().liveness;
 
-        // A lost instance's silence counts before it has a successor, so that a pool moves as soon
-        // as a standby is promoted. A busy one's does not, because until then it still gets calls.
-        let stats = self.member.stats();
-        let is_lost = self
-            .silent_and_lost
-            .has_lasted(stats.is_lost(), LOST_PATIENCE);
+        // A short loss of the network is no reason to end what could go nowhere else.
+        let is_in_doubt = liveness.is_critical() || standing != Standing::Selected;
+        if is_in_doubt && has_successor() && has_lost_host(self.endpoint()) {
+            return Some(Ending::LostHost);
+        }
+
+        // A busy server may still work on anything but a subscription.
         let may_be_frozen =
-            self.carried != Carried::Bytes && stats.is_unresponsive() && has_successor();
-        let is_frozen = self
-            .silent_and_busy
-            .has_lasted(may_be_frozen, BUSY_PATIENCE);
-        if is_frozen || (is_lost && has_successor()) {
-            return Some(Ending::Dead);
+            self.carried == Carried::Subscription && liveness.is_busy() && has_successor();
+        if self.quiet_and_busy.has_lasted(may_be_frozen, BUSY_PATIENCE) {
+            return Some(Ending::Frozen);
         }
 
         // A grace that the user has chosen holds for a lost role too.
-        let standing = self.standing(targets);
         let follows_role =
             self.carried != Carried::Response && grace.is_none_or(|grace| grace == REMOVED_GRACE);
         if standing == Standing::WithoutRole && follows_role && has_successor() {
@@ -158,9 +159,10 @@ impl ServerWatch {
         is_due.then_some(Ending::Removed(grace))
     }
 
-    fn standing(&self, targets: &[TargetView]) -> Standing {
+    fn standing(&mut self, targets: &[TargetView]) -> Standing {
         let chosen = self.member.endpoint();
         let mut standing = Standing::Away;
+        let expires_from = self.expires_from.take();
 
         for target in targets {
             // A target without its first snapshot may still turn out to have the instance.
@@ -169,16 +171,32 @@ impl ServerWatch {
                 return Standing::Selected;
             }
 
-            // An instance that has moved to another address is not the one at this connection.
-            let listed = snapshot.find(chosen.id(), chosen.node());
-            let listed = listed.map(|member| member.endpoint());
-            let Some(now) = listed.filter(|now| now.authority() == chosen.authority()) else {
+            // The row of a lost primary keeps its tag.
+            if target.balancer.is_replaced(chosen) {
+                standing = Standing::WithoutRole;
+                continue;
+            }
+
+            // The registry removes a silent instance by itself only if another can take its calls.
+            let Some(now) = snapshot.find(chosen.id(), chosen.node()) else {
+                if expires_from.as_ref() == Some(&target.service) && takes_calls(target) {
+                    self.expires_from = expires_from;
+                    return Standing::Selected;
+                }
                 continue;
             };
+
+            // An instance that has moved to another address is not the one at this connection.
+            let is_long_silent = now.is_long_silent();
+            let now = now.endpoint();
+            if now.authority() != chosen.authority() {
+                continue;
+            }
 
             // Maintenance is a decision to take the instance out of use, which a failing check is
             // not.
             if target.is_active && !now.is_in_maintenance && target.contains(now) {
+                self.expires_from = is_long_silent.then(|| Arc::clone(&target.service));
                 return Standing::Selected;
             }
             // A filter may ask for health, which is no role.
@@ -190,6 +208,12 @@ impl ServerWatch {
         }
         standing
     }
+}
+
+/// Returns whether the host of an endpoint acknowledges none of the connections to it. Ask about once
+/// a second.
+pub(super) fn has_lost_host(endpoint: &Endpoint) -> bool {
+    endpoint.socket().is_some_and(is_unresponsive)
 }
 
 /// Returns whether a new call would find an instance at this target.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::balance::{Balancer, BalancerSettings, EndpointFilter};
-use crate::endpoint::Health;
+use crate::endpoint::{Clock, Ejection, Health, Silence};
 use crate::snapshot::Snapshot;
 
 /// The look at which nothing more is expected to happen, in seconds.
@@ -18,19 +18,20 @@ fn failing() -> Endpoint {
 
 fn busy() -> Endpoint {
     let mut busy = failing();
-    busy.is_unresponsive = true;
+    busy.is_busy = true;
     busy
 }
 
 fn lost() -> Endpoint {
-    let mut lost = busy();
-    lost.is_lost = true;
+    let mut lost = failing();
+    lost.silence = Some(Silence::Node);
     lost
 }
 
 struct Connection {
     targets: [TargetView; 1],
     watch: ServerWatch,
+    clock: Clock,
     grace: Duration,
     has_data: bool,
 }
@@ -42,7 +43,9 @@ impl Connection {
 
     fn selected_by(filter: EndpointFilter, carried: Carried) -> Self {
         let rows = [row("db-a", "primary"), row("db-b", "replica")];
-        let snapshot = Arc::new(Snapshot::empty("db").next(rows, 1));
+        let clock = Clock::manual();
+        let empty = Snapshot::empty_with("db", Ejection::default(), clock.clone());
+        let snapshot = Arc::new(empty.next(rows, 1));
         let member = Arc::clone(snapshot.find("db-a", "").unwrap());
         let target = TargetView {
             service: "db".into(),
@@ -53,6 +56,7 @@ impl Connection {
         Self {
             targets: [target],
             watch: ServerWatch::new(member, carried),
+            clock,
             grace: REMOVED_GRACE,
             has_data: false,
         }
@@ -70,6 +74,7 @@ impl Connection {
             if let Some(ending) = self.watch.look(Some(&self.targets), Some(self.grace)) {
                 return Some((second, ending));
             }
+            self.clock.advance(LOOK_EVERY);
             tokio::time::advance(LOOK_EVERY).await;
         }
         None
@@ -82,37 +87,45 @@ async fn a_lost_primary_keeps_its_connections_until_a_standby_is_promoted() {
     assert_eq!(pooled.ends(&[lost(), row("db-b", "replica")]).await, None);
 
     let promoted = [lost(), row("db-b", "primary")];
-    assert_eq!(pooled.ends(&promoted).await, Some((0, Ending::Dead)));
+    assert_eq!(pooled.ends(&promoted).await, Some((0, Ending::LostRole)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_instance_that_only_the_registry_has_lost_keeps_what_carries_data() {
-    let rows = [lost(), row("db-b", "primary")];
+async fn silence_alone_ends_no_connection() {
+    let peer = row("db-b", "replica");
     for carried in [Carried::Bytes, Carried::Subscription, Carried::Response] {
-        let mut connection = Connection::of(carried);
-        connection.has_data = true;
-        assert_eq!(connection.ends(&rows).await, None);
-
-        connection.has_data = false;
-        let (seconds, ending) = connection.ends(&rows).await.unwrap();
-        assert!((4..=5).contains(&seconds) && ending == Ending::Dead);
+        let any = EndpointFilter::new("any", |_| true);
+        let mut connection = Connection::selected_by(any, carried);
+        assert_eq!(connection.ends(&[lost(), peer.clone()]).await, None);
+        assert_eq!(connection.ends(std::slice::from_ref(&peer)).await, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_removal_of_a_silent_instance_without_a_successor_is_a_decision() {
+    let mut pooled = Connection::of(Carried::Bytes);
+    assert_eq!(pooled.ends(&[lost()]).await, None);
+    let after_grace = Some((30, Ending::Removed(REMOVED_GRACE)));
+    assert_eq!(pooled.ends(&[]).await, after_grace);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_or_failing_instance_keeps_its_connections() {
-    let other = row("db-b", "primary");
-    for own in [busy(), failing()] {
-        let rows = [own, other.clone()];
-        assert_eq!(Connection::of(Carried::Bytes).ends(&rows).await, None);
+    let other = row("db-b", "replica");
+    let among_peers =
+        |carried| Connection::selected_by(EndpointFilter::new("any", |_| true), carried);
+    for carried in [Carried::Bytes, Carried::Response] {
+        for own in [busy(), failing()] {
+            assert_eq!(among_peers(carried).ends(&[own, other.clone()]).await, None);
+        }
     }
 
     // A frozen application behind a sidecar looks the same, and a subscription can be opened again.
-    let mut subscription = Connection::of(Carried::Subscription);
-    assert_eq!(subscription.ends(&[busy()]).await, None);
+    let mut subscription = among_peers(Carried::Subscription);
     assert_eq!(subscription.ends(&[failing(), other.clone()]).await, None);
+    assert_eq!(subscription.ends(&[busy()]).await, None);
     let frozen = subscription.ends(&[busy(), other]).await;
-    assert_eq!(frozen, Some((30, Ending::Dead)));
+    assert_eq!(frozen, Some((30, Ending::Frozen)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,7 +27,7 @@ use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::endpoint::{Endpoint, OpenConnection, Outcome};
 use crate::error::{CallError, Cause, Rejection};
-use crate::net::{ConnectError, Dialer, Stream, open};
+use crate::net::{ConnectError, Dialer, Stream, TCP_SILENCE_MAX, open};
 use crate::retry::RetryBudget;
 use crate::snapshot::Member;
 
@@ -272,13 +272,15 @@ impl Connector {
         };
         let dialer = adapted.as_ref().unwrap_or(configured);
 
-        open(dialer, endpoint.authority(), socket, target.connect_timeout).await
+        let stream = open(dialer, endpoint.authority(), socket, target.connect_timeout).await?;
+        stream.keep_alive(TCP_SILENCE_MAX);
+        Ok(stream)
     }
 }
 
 /// A connection to an endpoint, which counts as in flight until it is dropped. Its reads and writes
-/// fail with `ConnectionReset` when its instance is dead or has lost its tag, and another can take
-/// its place; also after [`Connector::removed_grace`].
+/// fail with `ConnectionReset` when its host is gone or it has lost its tag, and another instance can
+/// take its place; also after [`Connector::removed_grace`].
 #[derive(Debug)]
 pub struct ServiceStream {
     stream: Stream,

@@ -18,6 +18,7 @@ use super::backlog::Backlog;
 use super::call_log::{CallRecord, DeferredCall, EndedCall, OpenConnection, PendingCall};
 use super::failure::{Class, Failure};
 use super::history::History;
+use super::liveness::Liveness;
 use super::load_table::{Cell, LoadTable};
 use super::response_times::ResponseTimes;
 use super::route_lengths::RouteLengths;
@@ -96,10 +97,7 @@ pub struct EndpointStats {
     response_times: ResponseTimes,
     pub(crate) backlog: Backlog,
     pub(crate) streams: Streams,
-    /// Whether the registry last said that it gets no sign of life. That outlasts a removal.
-    is_unresponsive: AtomicBool,
-    /// Whether it also said that the endpoint is gone, and not busy.
-    is_lost: AtomicBool,
+    pub(crate) liveness: Liveness,
     /// The addresses of its host name. Their type is that of `call::host_name`, a later layer,
     /// because they are endpoints with a balancer themselves.
     pub(crate) host_name: AssertUnwindSafe<OnceLock<Arc<dyn Any + Send + Sync>>>,
@@ -151,8 +149,7 @@ impl EndpointStats {
             response_times: ResponseTimes::default(),
             backlog: Backlog::default(),
             streams: Streams::default(),
-            is_unresponsive: AtomicBool::new(false),
-            is_lost: AtomicBool::new(false),
+            liveness: Liveness::default(),
             host_name: AssertUnwindSafe::default(),
         }
     }
@@ -209,25 +206,9 @@ impl EndpointStats {
         &self.shared().route_lengths
     }
 
-    /// Follows what the registry says about the endpoint's signs of life.
-    pub(crate) fn set_unresponsive(&self, is_unresponsive: bool, is_lost: bool) {
-        self.is_unresponsive.store(is_unresponsive, Relaxed);
-        self.is_lost.store(is_lost, Relaxed);
-    }
-
-    /// Reports whether the registry gets no sign of life from the endpoint, which may only be busy.
-    pub(crate) fn is_unresponsive(&self) -> bool {
-        self.is_unresponsive.load(Relaxed)
-    }
-
-    /// Reports whether the registry says that its process or its host is gone.
-    pub(crate) fn is_lost(&self) -> bool {
-        self.is_lost.load(Relaxed)
-    }
-
-    /// Reports whether the registry gets no sign of life from the endpoint, and lists a healthy one.
+    /// Reports whether the registry lists the endpoint as critical, and another as healthy.
     pub(crate) fn is_given_up(&self) -> bool {
-        self.is_unresponsive() && self.shared().has_eligible()
+        self.liveness.is_critical() && self.shared().has_eligible()
     }
 
     /// Returns the number of calls since the endpoint is known.

@@ -95,9 +95,9 @@ pub mod net {
     #[cfg(feature = "tls")]
     pub use crate::net::crypto_provider;
     pub use crate::net::{
-        Bounds, Chunk, ConnectError, FileVersion, Pool, PooledConnection, ReplayBody, SendError,
-        Stream, UpgradedStream, UploadStalled, discard, find_header, has_header, is_grpc,
-        poll_write_joined, remove_header,
+        Bounds, Chunk, ConnectError, FileVersion, KEEPALIVE_IDLE, Pool, PooledConnection,
+        ReplayBody, SendError, Stream, UpgradedStream, UploadStalled, discard, find_header,
+        has_header, is_grpc, poll_write_joined, remove_header,
     };
 }
 

@@ -12,7 +12,7 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 
-use super::dialer::{Dialer, Stream};
+use super::dialer::{Dialer, HTTP_SILENCE_MAX, Stream};
 use super::ping_complaint::Observed;
 use super::pool_settings::Ping;
 use super::replay_body::ReplayBody;
@@ -94,6 +94,13 @@ pub(crate) fn cause_of_connect_error(error: &std::io::Error) -> condition::Cause
     }
 }
 
+/// Returns whether an error, or one of its causes, says that nothing listens at an address.
+pub(crate) fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| error.source())
+        .filter_map(|error| error.downcast_ref::<std::io::Error>())
+        .any(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
 /// Opens a connection within a timeout.
 pub(crate) async fn open(
     dialer: &Dialer,
@@ -123,6 +130,7 @@ pub(super) async fn http1<B: RequestBody>(
     authority: &str,
     count: ConnectionCount,
 ) -> Result<Http1Sender<B>, ConnectError> {
+    stream.keep_alive(HTTP_SILENCE_MAX);
     let handshake = http1::Builder::new()
         .max_buf_size(READ_BUFFER)
         .max_headers(HEADER_LINES_MAX)

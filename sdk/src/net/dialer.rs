@@ -25,8 +25,14 @@ use crate::system;
 
 /// Capacity of a pipe in each direction, in bytes.
 const PIPE_BYTES: usize = 64 * 1024;
-/// After how long a silent host counts as dead.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long a connection is quiet before its first keepalive probe.
+pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
+/// The time between probes that are not acknowledged.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a connection of HTTP outlasts the last packet from its host.
+pub(super) const HTTP_SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The same for any other protocol, whose session a client cannot simply resume.
+pub(crate) const TCP_SILENCE_MAX: Duration = Duration::from_secs(150);
 
 /// How connections are opened.
 #[derive(Debug, Clone, Default)]
@@ -195,26 +201,42 @@ trait Io: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
 
 impl Stream {
-    /// Has the system end the connection when its host acknowledges nothing for [`SILENCE_MAX`].
-    /// Only for protocols whose peer always reads, because a full receive window counts as
-    /// silence.
-    pub(super) fn detect_dead_host(&self) -> io::Result<()> {
-        let socket = SockRef::from(match self {
-            Stream::Tcp(stream) => stream,
-            #[cfg(feature = "tls")]
-            Stream::Tls(stream) => stream.get_ref().0,
-            #[cfg(unix)]
-            Stream::Unix(_) => return Ok(()),
-            Stream::Memory(_) => return Ok(()),
-        });
+    /// Has the system probe the connection while it is quiet, and end it when its host has not
+    /// responded for `silence_max`.
+    pub(crate) fn keep_alive(&self, silence_max: Duration) {
+        let probing = silence_max.saturating_sub(KEEPALIVE_IDLE);
+        let probes = TcpKeepalive::new()
+            .with_time(KEEPALIVE_IDLE)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(probing.div_duration_f32(KEEPALIVE_INTERVAL) as u32);
 
-        // The user timeout covers data that is not acknowledged, the keepalive an idle connection.
-        system::set_user_timeout(&socket, SILENCE_MAX)?;
-        socket.set_tcp_keepalive(
-            &TcpKeepalive::new()
-                .with_time(SILENCE_MAX / 2)
-                .with_interval(SILENCE_MAX / 6),
-        )
+        // The connection works without it.
+        if let Some(socket) = self.tcp_socket()
+            && let Err(error) = socket.set_tcp_keepalive(&probes)
+        {
+            tracing::debug!(%error, "could not enable TCP keepalive; continuing without it");
+        }
+    }
+
+    /// As [`Self::keep_alive`] for HTTP, and also while data is not acknowledged. Only for protocols
+    /// whose peer always reads, because a full receive window counts as silence.
+    pub(super) fn detect_dead_host(&self) -> io::Result<()> {
+        self.keep_alive(HTTP_SILENCE_MAX);
+        match self.tcp_socket() {
+            Some(socket) => system::set_user_timeout(&socket, HTTP_SILENCE_MAX),
+            None => Ok(()),
+        }
+    }
+
+    fn tcp_socket(&self) -> Option<SockRef<'_>> {
+        match self {
+            Stream::Tcp(stream) => Some(SockRef::from(stream)),
+            #[cfg(feature = "tls")]
+            Stream::Tls(stream) => Some(SockRef::from(stream.get_ref().0)),
+            #[cfg(unix)]
+            Stream::Unix(_) => None,
+            Stream::Memory(_) => None,
+        }
     }
 
     fn io(self: Pin<&mut Self>) -> Pin<&mut dyn Io> {

@@ -251,7 +251,8 @@ impl Service {
     }
 
     /// Sets how long the instance may be critical before the registry removes it: one minute is the
-    /// default and the minimum.
+    /// default and the minimum. A Callboard registry keeps the last instance of a service longer
+    /// while only its heartbeats are missing.
     pub fn deregister_critical_after(mut self, time: Duration) -> Self {
         self.reap_after = time;
         self

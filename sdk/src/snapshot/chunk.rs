@@ -18,6 +18,26 @@ pub struct Member {
 }
 
 impl Member {
+    /// Records that nothing has listened at its address.
+    pub(crate) fn record_refusal(&self) {
+        let stats = self.stats();
+        stats.liveness.record_refusal(stats.clock());
+    }
+
+    /// Reports whether the registry may remove it for its silence alone.
+    pub(crate) fn is_long_silent(&self) -> bool {
+        let stats = self.stats();
+        stats.liveness.is_long_silent(stats.clock())
+    }
+
+    /// Reports whether it is silent and its process has ended, so that a call might reach another
+    /// program at its port.
+    #[inline]
+    pub(crate) fn has_ended(&self) -> bool {
+        let endpoint = self.endpoint();
+        endpoint.is_silent() && !endpoint.proves_identity() && self.stats().liveness.has_refused()
+    }
+
     pub(super) fn new(endpoint: Endpoint, stats: Arc<EndpointStats>) -> Arc<Self> {
         Arc::new(Self { endpoint, stats })
     }

@@ -268,7 +268,7 @@ impl Snapshot {
             _ => Arc::new(EndpointStats::new(loads)),
         };
         stats.set_suspect(row.is_suspect);
-        stats.set_unresponsive(row.is_unresponsive, row.is_lost);
+        stats.liveness.follow(&row, stats.clock());
         Member::new(row, stats)
     }
 

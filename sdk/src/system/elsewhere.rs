@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use socket2::Socket;
 
+use super::AwaitingSocket;
+
 /// Returns the name of this host.
 pub(crate) fn host_name() -> Option<String> {
     #[cfg(unix)]
@@ -23,4 +25,9 @@ pub(crate) fn resident_memory() -> Option<u64> {
 /// There is no `TCP_USER_TIMEOUT`, so the system's own limit on retransmissions applies.
 pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<()> {
     Ok(())
+}
+
+/// There is no table of sockets, so only the system's own limits find a lost host.
+pub(crate) fn awaiting_sockets() -> Vec<AwaitingSocket> {
+    Vec::new()
 }

@@ -13,3 +13,11 @@ pub(crate) mod process;
 pub(crate) use elsewhere::*;
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;
+
+/// An open TCP connection that has keepalive, or data that awaits an acknowledgement.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct AwaitingSocket {
+    pub(crate) peer: std::net::SocketAddr,
+    /// The retransmissions or probes that were sent since the last acknowledgement.
+    pub(crate) unacknowledged: u32,
+}

@@ -256,12 +256,18 @@ impl State {
 
     /// Sets the status of an instance's first check; false when there is none.
     pub fn set_status(&mut self, id: &str, status: CheckStatus, output: &str) -> bool {
-        self.alter(id, |row| {
-            if let Some(check) = row.checks.first_mut() {
-                check.status = status;
-                check.output = output.into();
-            }
-        })
+        let mut rows = self.rows.iter_mut();
+        let Some((key, row)) = rows.find(|(_, row)| row.instance.id.as_str() == id) else {
+            return false;
+        };
+
+        if let Some(check) = row.checks.first_mut() {
+            check.status = status;
+            check.output = output.into();
+        }
+        let key = key.clone();
+        self.touch_row(&key);
+        true
     }
 
     /// Applies a heartbeat; false when the check is unknown.

@@ -268,7 +268,7 @@ fn removes_fewer_than(limit: f64, old: &Snapshot, rows: &[Endpoint]) -> bool {
     false
 }
 
-pub(super) fn is_callable(member: &Member) -> bool {
+fn is_callable(member: &Member) -> bool {
     member.endpoint().weight_effective() > 0
 }
 

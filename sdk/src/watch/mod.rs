@@ -33,6 +33,7 @@ mod removal_check;
 pub(crate) mod rows;
 mod service_loop;
 mod service_state;
+mod silence;
 mod tick;
 mod value_loop;
 mod watched_value;

@@ -1,12 +1,12 @@
-//! Connects to endpoints that the registry suddenly no longer lists, to learn whether they are
-//! gone.
+//! Connects to endpoints that the registry suddenly no longer lists or no longer hears from, to
+//! learn whether they are gone.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::mass_removal::{DialCounts, MassRemovalSettings};
 use crate::endpoint::Endpoint;
-use crate::net::Dialer;
+use crate::net::{Dialer, Tasks, is_refusal, open};
 use crate::snapshot::Member;
 
 pub(super) struct RemovalCheck {
@@ -58,6 +58,27 @@ impl RemovalCheck {
         }
         counts
     }
+
+    /// Connects once, in the background, to a few instances that have turned silent. Without calls,
+    /// a caller would miss that the port of one is closed before another program takes it.
+    pub(super) fn find_ended<'a>(
+        &self,
+        silent: impl Iterator<Item = &'a Arc<Member>>,
+        tasks: &Tasks,
+    ) {
+        let Some(dialer) = &self.dialer else {
+            return;
+        };
+
+        let unproven = silent.filter(|member| !member.endpoint().proves_identity());
+        for member in unproven.take(self.samples) {
+            tasks.spawn(record_refusal(
+                dialer.clone(),
+                Arc::clone(member),
+                self.timeout,
+            ));
+        }
+    }
 }
 
 /// Returns whether an endpoint accepts connections at its old address and not where it is listed
@@ -80,6 +101,14 @@ async fn is_lost(
     tokio::select! {
         new_accepts = &mut new => !new_accepts && old.await,
         old_accepts = &mut old => old_accepts && !new.await,
+    }
+}
+
+async fn record_refusal(dialer: Dialer, member: Arc<Member>, timeout: Duration) {
+    let endpoint = member.endpoint();
+    let opened = open(&dialer, endpoint.authority(), endpoint.socket(), timeout).await;
+    if opened.is_err_and(|error| is_refusal(&error)) {
+        member.record_refusal();
     }
 }
 

@@ -9,8 +9,9 @@ use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
 use callboard_proto::condition::{Cause, Condition, Phase};
 use callboard_proto::instance::{STARTED_META, UDP_META};
+use callboard_proto::text_facts;
 
-use crate::endpoint::{Endpoint, Health, Proxied};
+use crate::endpoint::{Endpoint, Health, Proxied, RowIndexes, Silence};
 use crate::load::PROBE_META;
 use crate::registry::parse_json;
 
@@ -24,16 +25,6 @@ const ZONE: &str = "zone";
 pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
     let entries: Vec<WatchedEntry> = parse_json(body)?;
     Ok(entries.iter().map(watched_endpoint).collect())
-}
-
-/// Returns whether an instance is critical only because the registry has not heard from it or from
-/// its agent.
-pub(super) fn only_misses_heartbeats(entry: &WatchedEntry) -> bool {
-    let mut critical = critical_checks(entry).peekable();
-    critical.peek().is_some()
-        && critical.all(|check| {
-            check.id.as_str() == SERF_HEALTH || entry.condition_of(check).cause == Cause::Expired
-        })
 }
 
 fn critical_checks(entry: &ServiceEntry) -> impl Iterator<Item = &HealthCheck> {
@@ -62,15 +53,18 @@ fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Conditio
     endpoint.is_busy = endpoint.health() == Health::Critical
         && !endpoint.is_in_maintenance
         && critical_checks(entry).all(|check| condition_of(check) == timed_out);
-    endpoint.is_lost = critical_checks(entry).any(|check| shows_loss(check, condition_of(check)));
-    endpoint.is_unresponsive = endpoint.is_lost
-        || critical_checks(entry).any(|check| condition_of(check).cause == Cause::TimedOut);
+    endpoint.silence = silence_of(entry, &condition_of).filter(|_| !endpoint.is_in_maintenance);
+    let failures = critical_checks(entry).map(|check| check.modify_index.0);
+    endpoint.indexes = RowIndexes {
+        registered: service.create_index.0,
+        changed: service.modify_index.0,
+        failed: failures.min().unwrap_or_default(),
+    };
 
     // An instance that has crashed drains too, but nobody has planned that.
+    let is_lost = critical_checks(entry).any(|check| shows_loss(check, condition_of(check)));
     let mut phases = critical_checks(entry).map(|check| condition_of(check).phase);
-    if !endpoint.is_lost
-        && let Some(phase) = phases.find(|phase| *phase != Phase::Running)
-    {
+    if !is_lost && let Some(phase) = phases.find(|phase| *phase != Phase::Running) {
         endpoint.phase = phase;
     }
 
@@ -98,16 +92,38 @@ fn convert(entry: &ServiceEntry, condition_of: impl Fn(&HealthCheck) -> Conditio
     }
 }
 
-/// Returns whether a critical check says that the process or the host of its instance is gone.
-fn shows_loss(check: &HealthCheck, condition: Condition) -> bool {
-    // The kernel of a busy host still accepts or refuses a connection. A check without an output has
-    // not run yet.
-    let is_unreachable =
-        &*check.kind == "tcp" && !check.output.is_empty() && condition.cause != Cause::NotListening;
+/// Returns what the registry no longer hears, unless a check has also said no.
+fn silence_of(
+    entry: &ServiceEntry,
+    condition_of: impl Fn(&HealthCheck) -> Condition,
+) -> Option<Silence> {
+    let mut silence = None;
+    for check in critical_checks(entry) {
+        let condition = condition_of(check);
+        if check.id.as_str() == SERF_HEALTH {
+            silence = Some(Silence::Node);
+        } else if condition.cause == Cause::Expired && !quotes_failure(&check.output) {
+            silence.get_or_insert(Silence::Heartbeats);
+        } else if condition != Condition::caused_by(Cause::TimedOut) {
+            return None;
+        }
+    }
+    silence
+}
 
+/// Returns whether the last heartbeat before an expiry has said no. In Consul, a check that is
+/// critical already expires too, and only its output still shows that.
+fn quotes_failure(expiry: &str) -> bool {
+    expiry.split_once("): ").is_some_and(|(_, last_output)| {
+        let last = text_facts::condition_of(last_output);
+        last.phase != Phase::Running || last.cause == Cause::NotListening
+    })
+}
+
+/// Returns whether a critical check says that the registry has lost its instance.
+fn shows_loss(check: &HealthCheck, condition: Condition) -> bool {
     check.id.as_str() == SERF_HEALTH
         || matches!(condition.cause, Cause::Expired | Cause::ProcessEnded)
-        || is_unreachable
 }
 
 /// Builds an endpoint with the identity and the address of a row. An instance without an address

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_proto::api::meta::{FILTERED_BY_ACLS, MISSING_PERMISSION, ReadMeta};
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
-use callboard_proto::api::watched_entry::WatchedEntry;
 use callboard_proto::{Index, ServiceName, spill};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -25,12 +24,13 @@ use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
 use super::line_reader::{LineReader, unusable};
 use super::lineage::Lineage;
-use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision, is_callable};
+use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, RemovalDecision};
 use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
 use super::removal_check::RemovalCheck;
-use super::rows::{endpoints, only_misses_heartbeats};
+use super::rows::endpoints;
 use super::service_state::{Origin, ServiceState};
+use super::silence;
 use crate::balance::SnapshotSource as _;
 use crate::endpoint::{Endpoint, HiddenBy};
 use crate::error::{Error, chain};
@@ -58,6 +58,8 @@ pub(crate) struct ServiceLoop {
     writer: Option<Writer>,
     removal_guard: MassRemovalGuard,
     removal_check: RemovalCheck,
+    /// How many silent instances the snapshot has that the registry has removed.
+    kept_len: usize,
     changes: Option<ChangeStream>,
     is_connect: bool,
     /// Whether a query has failed since the last published response.
@@ -106,6 +108,7 @@ impl ServiceLoop {
             shared,
             removal_guard: MassRemovalGuard::new(removal),
             removal_check: RemovalCheck::new(endpoint_dialer, &removal),
+            kept_len: 0,
             changes: None,
             is_connect: false,
             has_failed: false,
@@ -195,7 +198,7 @@ impl ServiceLoop {
             Err(error) => Reply::from_error(error),
         };
         let failures_before = query.failures();
-        let has_endpoints = !old.members().is_empty();
+        let has_endpoints = old.members().len() > self.kept_len;
         let step = query.reply(reply, has_endpoints, fastrand::u32(..));
 
         match (step, response) {
@@ -311,13 +314,15 @@ impl ServiceLoop {
     /// Applies a trusted update from the registry, which is a full list of endpoints or a delta.
     /// Saves it to the cache file, publishes the new snapshot to balancers and subscribers, and
     /// records how fresh it is.
-    async fn accept(&mut self, update: ServiceUpdate) {
+    async fn accept(&mut self, mut update: ServiceUpdate) {
         // This update supersedes any mass removal that was being withheld, so reset the guard.
         self.removal_guard.settle();
         self.has_failed = false;
         // The lineage identifies the history of the server's data. `Self::missing` compares it with
         // that of the next full list, to tell deregistrations from a loss of data.
         self.lineage = update.lineage;
+        let old = self.shared.newest();
+        self.correct_silences(&old, &mut update);
         self.note_hidden(update.hidden_by);
 
         // An endpoint in the mesh is called with mutual TLS, so have the client obtain its
@@ -333,7 +338,7 @@ impl ServiceLoop {
             writer.write(LastGood::now(update.meta.index, body));
         }
 
-        let old = self.shared.newest();
+        let turned_silent = turned_silent(&old, &update.endpoints);
         let index = update.meta.index.0;
         let new = match &update.removed {
             None => old.next(update.endpoints, index),
@@ -346,6 +351,9 @@ impl ServiceLoop {
             }
         };
         let tasks = self.registry.tasks();
+        let silent = turned_silent.iter();
+        let silent = silent.filter_map(|(node, id)| new.find(id, node));
+        self.removal_check.find_ended(silent, tasks);
         publish(&self.shared, tasks, &old, new, Origin::Registry).await;
 
         // For a service in another datacenter, the local registry serves a copy. It reports no
@@ -357,6 +365,21 @@ impl ServiceLoop {
                 .cut_off(update.meta.last_contact, Instant::now());
         } else {
             self.shared.confirm(Instant::now());
+        }
+    }
+
+    /// Makes a response of Consul, which states no lineage, treat silent instances as Callboard does.
+    fn correct_silences(&mut self, old: &Snapshot, update: &mut ServiceUpdate) {
+        self.kept_len = 0;
+        if update.lineage != Lineage::Unstated || !update.is_full_list() {
+            return;
+        }
+
+        silence::keep_failures(old, &mut update.endpoints);
+        if !self.has_lost_permission(update) {
+            let kept = silence::last_resorts(old, &update.endpoints);
+            self.kept_len = kept.len();
+            update.endpoints.extend(kept);
         }
     }
 
@@ -386,7 +409,7 @@ impl ServiceLoop {
     /// Returns the endpoints that a complete response removes, if they are suspiciously many.
     fn missing(&self, old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc<Member>> {
         let index = update.meta.index.0;
-        let mut missing = self.removal_guard.missing(old, &update.endpoints, index);
+        let missing = self.removal_guard.missing(old, &update.endpoints, index);
 
         // If the response continues the history of the previous one, no data was lost in between:
         // the missing endpoints were deregistered.
@@ -394,17 +417,6 @@ impl ServiceLoop {
         let is_continuous = !self.has_failed && !is_withholding && index > old.index();
         if is_continuous && self.lineage.explains(update.lineage, missing.len()) {
             return Vec::new();
-        }
-
-        // A registry that was cut off has missed all heartbeats, and this client may be back before
-        // the first of them. Then all instances are listed as critical although they still serve.
-        if self.has_failed
-            && update
-                .endpoints
-                .iter()
-                .all(|row| row.weight_effective() == 0)
-        {
-            missing.extend(members_without_heartbeats(old, update));
         }
         missing
     }
@@ -665,21 +677,15 @@ fn hidden_by(response: &ApiResponse) -> Option<HiddenBy> {
     (response.header(FILTERED_BY_ACLS) == Some("true")).then(|| HiddenBy::named(permission))
 }
 
-/// Returns the callable members of `old` that `update` lists as critical only for missing
-/// heartbeats.
-fn members_without_heartbeats(old: &Snapshot, update: &ServiceUpdate) -> Vec<Arc<Member>> {
-    // Endpoints do not have their checks, so the response is decoded again.
-    let Some(body) = &update.body else {
-        return Vec::new();
+/// Returns the rows that are silent, and were not in the snapshot `old`.
+fn turned_silent(old: &Snapshot, rows: &[Endpoint]) -> Vec<Identity> {
+    let was_silent = |row: &Endpoint| {
+        let before = old.find(row.id(), row.node());
+        before.is_some_and(|member| member.endpoint().is_silent())
     };
-    let entries: Vec<WatchedEntry> = serde_json::from_slice(body).unwrap_or_default();
-
-    entries
-        .iter()
-        .filter(|entry| only_misses_heartbeats(entry))
-        .filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()))
-        .filter(|member| is_callable(member))
-        .cloned()
+    rows.iter()
+        .filter(|row| row.is_silent() && !was_silent(row))
+        .map(|row| (row.node().to_owned(), row.id().to_owned()))
         .collect()
 }
 

@@ -34,6 +34,7 @@ mod rules;
 mod rustdoc;
 mod servers;
 mod settings;
+mod silence;
 mod simulation;
 mod stuck;
 mod subscriptions;

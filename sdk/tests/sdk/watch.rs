@@ -375,41 +375,24 @@ async fn an_only_instance_leaves_at_once_also_where_no_lineage_is_stated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeats_that_an_outage_of_the_registry_lost_remove_no_endpoint() {
-    for (is_away, output, callable) in [
-        (true, "TTL expired", 1),
-        (true, "disk full", 0),
-        (false, "TTL expired", 0),
-    ] {
+async fn heartbeats_that_an_outage_of_the_registry_lost_stop_no_call() {
+    for (output, is_called) in [("TTL expired", true), ("disk full", false)] {
         let registry = Registry::start();
         registry.add("web", "a", 1);
-        let (memory, _listener) = callboard::http::memory();
-        let client = registry
-            .builder()
-            .mass_removal_dialer(callboard::http::Dialer::Memory(memory))
-            .build()
-            .unwrap();
-        let mut watch = client.watch("web").unwrap();
-        watch.ready(1, LONG).await.unwrap();
-        if is_away {
-            registry.fault("", "/", Fault::Close);
-            registry.hang_up();
-        }
+        let client = registry.client().unwrap();
+        let balancer = client.balancer("web", Policy::default()).unwrap();
+        client.watch("web").unwrap().ready(1, LONG).await.unwrap();
+
+        registry.fault("", "/", Fault::Close);
+        registry.hang_up();
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(registry.set_status("a", CheckStatus::Critical, output));
         registry.heal();
-        tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(
-            (watch.snapshot().eligible_len(), watch.held().is_some()),
-            (callable, callable > 0),
-            "{output}"
-        );
-        tokio::time::sleep(Duration::from_secs(30)).await;
-        assert_eq!(
-            watch.snapshot().eligible_len(),
-            0,
-            "without a heartbeat, the registry is believed in the end"
-        );
+
+        tokio::time::sleep(Duration::from_secs(50)).await;
+        assert_eq!(balancer.snapshot().eligible_len(), 0);
+        let picked = balancer.pick(&PickRequest::any());
+        assert_eq!(picked.is_ok(), is_called, "{output}");
     }
 }
 

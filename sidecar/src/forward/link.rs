@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::internal::net::Stream;
+use callboard::internal::net::{KEEPALIVE_IDLE, Stream};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
@@ -140,6 +140,24 @@ impl Link {
             && let Err(error) = SockRef::from(socket).set_tcp_keepalive(&probes)
         {
             tracing::warn!(%error, "could not enable TCP keepalive; continuing without it");
+        }
+    }
+
+    /// For a connection of the SDK, which probes it already to find a lost host: probes sooner if
+    /// `idle` is shorter, and not at all if that is zero.
+    pub(super) fn adjust_keep_alive(&mut self, idle: Duration) {
+        let Some(socket) = self.stream().socket().filter(|_| idle < KEEPALIVE_IDLE) else {
+            return;
+        };
+
+        let socket = SockRef::from(socket);
+        let adjusted = if idle.is_zero() {
+            socket.set_keepalive(false)
+        } else {
+            socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle))
+        };
+        if let Err(error) = adjusted {
+            tracing::warn!(%error, "could not change TCP keepalive; continuing with the default");
         }
     }
 

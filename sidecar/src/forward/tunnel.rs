@@ -48,7 +48,7 @@ pub(crate) async fn relay(
 ) {
     upstream.counters().tunnels.fetch_add(1, Relaxed);
     client.keep_alive(upstream.shared.timeouts.keepalive);
-    server.keep_alive(upstream.shared.timeouts.keepalive);
+    server.adjust_keep_alive(upstream.shared.timeouts.keepalive);
     // The worker aborts a tracked tunnel if it stays idle, or has outlived its use.
     let tunnel = worker.tunnels.add(upstream, watch, flow.state());
 

@@ -272,7 +272,7 @@ impl Upstream {
         let label = &self.label;
         if targets
             .active()
-            .any(|member| is_healthy(member) || member.endpoint().is_busy())
+            .any(|member| is_healthy(member) || is_last_resort(member))
         {
             if targets.is_known {
                 return None;
@@ -402,6 +402,10 @@ fn source_hash(client: IpAddr) -> u64 {
 
 fn is_healthy(member: &Member) -> bool {
     member.endpoint().weight_effective() > 0
+}
+
+fn is_last_resort(member: &Member) -> bool {
+    member.endpoint().is_busy() || member.endpoint().is_silent()
 }
 
 /// One worker's part of an upstream.

@@ -126,7 +126,7 @@ async fn freezing() -> u16 {
 
 #[tokio::test]
 #[ignore = "slow: cargo verify"]
-async fn streams_and_websockets_end_when_their_server_is_frozen() {
+async fn streams_and_websockets_end_when_their_frozen_server_is_replaced() {
     let registry = Registry::start();
     registry.add("web", "web-1", freezing().await);
     let source = Source::Control(Box::new(registry.builder()));
@@ -136,8 +136,8 @@ async fn streams_and_websockets_end_when_their_server_is_frozen() {
     let stream = open(port, "").await;
     let websocket = open(port, "connection: upgrade\r\nupgrade: websocket\r\n").await;
 
-    registry.add("web", "web-2", 1);
     assert!(registry.set_status("web-1", CheckStatus::Critical, "TTL expired"));
+    registry.add("web", "web-2", 1);
     for mut client in [stream, websocket] {
         let ended = timeout(Duration::from_secs(50), client.socket.read_u8()).await;
         assert!(ended.unwrap().is_err());

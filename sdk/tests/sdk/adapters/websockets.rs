@@ -115,8 +115,8 @@ async fn the_caller_of_a_websocket_learns_that_its_server_is_lost() {
     let chat = client.http::<String>("chat", Policy::default()).unwrap();
     let response = chat.send(upgrade_request()).await.unwrap();
 
-    registry.add("chat", "chat-2", 1);
     assert!(registry.set_status("chat-1", CheckStatus::Critical, "TTL expired"));
+    registry.add("chat", "chat-2", 1);
     timeout(MINUTE, response.body().server_lost())
         .await
         .unwrap();

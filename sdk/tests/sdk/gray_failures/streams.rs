@@ -12,6 +12,7 @@ use super::{Pace, bad_percent, run};
 
 const SECOND: Duration = Duration::from_secs(1);
 const EXPIRED: &str = "TTL expired";
+const TIMED_OUT: &str = "HTTP GET http://a/health: timed out after 2s";
 
 /// The front for tower shows the layer no paths, so it cannot tell a poll from a slow call.
 fn cases() -> impl Iterator<Item = (Front, &'static str)> {
@@ -110,7 +111,7 @@ async fn ends(
     has_other: bool,
     seconds: u32,
 ) -> bool {
-    let caller = Caller::start(front, &[1], false).await;
+    let caller = Caller::start(front, &[1], true).await;
     let call = tokio::spawn(caller.call(path));
     sleep(5 * SECOND).await;
     if has_other {
@@ -128,46 +129,40 @@ async fn ends(
 }
 
 #[test]
-fn a_silent_stream_ends_when_the_registry_has_no_sign_of_life() {
+fn a_quiet_subscription_leaves_an_instance_whose_checks_time_out() {
     for front in [Front::Http, Front::Tonic, Front::Reqwest] {
         run(|| async move {
-            // An instance whose checks time out may only be busy.
-            let timed_out = "HTTP GET http://a/health: timed out after 2s";
-            for (output, patience) in [(EXPIRED, 5), (timed_out, 30)] {
-                let ends_within = |seconds| ends(front, SUBSCRIBE, output, true, seconds);
-                assert!(ends_within(patience + 3).await, "{front:?} {output}");
-                assert!(!ends_within(patience - 1).await, "{front:?} {output}");
-            }
+            let ends_within = |seconds| ends(front, SUBSCRIBE, TIMED_OUT, true, seconds);
+            assert!(ends_within(33).await, "{front:?}");
+            assert!(!ends_within(29).await, "{front:?}");
         });
     }
 }
 
 #[test]
-fn a_poll_without_a_response_moves_to_another_instance_later() {
-    run(|| async {
-        let caller = Caller::start(Front::Reqwest, &[1], false).await;
-        let _poll = tokio::spawn(caller.call(WAIT));
-        sleep(SECOND).await;
-        caller.add_instance().await;
+fn a_poll_without_a_response_stays_at_a_silent_or_busy_instance() {
+    for output in [EXPIRED, TIMED_OUT] {
+        run(|| async move {
+            let caller = Caller::start(Front::Reqwest, &[1], false).await;
+            let _poll = tokio::spawn(caller.call(WAIT));
+            sleep(SECOND).await;
+            caller.add_instance().await;
 
-        let id = Caller::id_of(0);
-        assert!(
-            caller
-                .registry
-                .set_status(&id, CheckStatus::Critical, EXPIRED)
-        );
-        sleep(29 * SECOND).await;
-        assert_eq!(caller.fleet.take_shares(), [100.0, 0.0]);
-        sleep(4 * SECOND).await;
-        assert_eq!(caller.fleet.take_shares(), [0.0, 100.0]);
-    });
+            let id = Caller::id_of(0);
+            let registry = &caller.registry;
+            assert!(registry.set_status(&id, CheckStatus::Critical, output));
+            sleep(35 * SECOND).await;
+            assert_eq!(caller.fleet.take_shares(), [100.0, 0.0], "{output}");
+        });
+    }
 }
 
 #[test]
-fn a_stream_stays_at_an_instance_that_is_alive_or_the_last() {
+fn a_stream_stays_at_an_instance_that_is_alive_silent_or_the_last() {
     run(|| async {
         assert!(!ends(Front::Tonic, SUBSCRIBE, "no database", true, 120).await);
-        assert!(!ends(Front::Tonic, SUBSCRIBE, EXPIRED, false, 120).await);
-        assert!(!ends(Front::Tonic, "/stream", EXPIRED, true, 120).await);
+        assert!(!ends(Front::Tonic, SUBSCRIBE, EXPIRED, true, 120).await);
+        assert!(!ends(Front::Tonic, SUBSCRIBE, TIMED_OUT, false, 120).await);
+        assert!(!ends(Front::Tonic, "/stream", TIMED_OUT, true, 120).await);
     });
 }

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use super::checks::State;
 use super::key::Key;
 use super::reap::Reap;
+use super::silence;
 
 /// Makes the checks critical whose timers fire now, and returns the keys of those timers.
 pub(super) async fn fail_silent_checks(term: &LeaderTerm, state: &Mutex<State>) -> Vec<Key> {
@@ -82,6 +83,17 @@ fn expired_output(last: &str) -> String {
     }
 }
 
+/// Tells callers which silent instances have lost their address to another program.
+pub(super) async fn end_displaced(term: &LeaderTerm) {
+    let commands = silence::end_displaced(&term.registry());
+    if !commands.is_empty()
+        && let Err(error) = term.propose_all(&commands).await
+    {
+        let error = &error as &dyn std::error::Error;
+        warn!(error, "could not mark displaced instances; retrying");
+    }
+}
+
 /// Deregisters the instances with a check that has been critical for too long.
 pub(super) async fn reap(term: &LeaderTerm, reaps: &HashMap<Key, Reap>) {
     let now = Instant::now();
@@ -98,6 +110,9 @@ pub(super) async fn reap(term: &LeaderTerm, reaps: &HashMap<Key, Reap>) {
         let Some(check) = check.filter(|check| check.status == CheckStatus::Critical) else {
             continue;
         };
+        if !reap.is_due_in_silence(now) && silence::is_last_resort(&registry, check) {
+            continue;
+        }
 
         // The node goes with its last instance, unless it has an agent: that has a health check and
         // so never becomes empty.

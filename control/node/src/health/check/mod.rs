@@ -21,6 +21,7 @@ mod probing;
 mod reap;
 mod script_run;
 mod scripts;
+mod silence;
 mod watcher;
 
 pub use checks::{CheckSettings, Checks, Heartbeat, HeartbeatError};

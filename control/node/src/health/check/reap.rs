@@ -5,6 +5,10 @@ use std::time::{Duration, Instant};
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::REAP_AFTER_MIN;
 
+/// How long the last instance of its kind is kept while the registry hears nothing from it. Consul
+/// keeps a failed node as long.
+const SILENCE_MAX: Duration = Duration::from_secs(72 * 60 * 60);
+
 /// Remembers since when a check is critical, and when its instance must be deregistered.
 #[derive(Debug, Clone)]
 pub(crate) struct Reap {
@@ -35,6 +39,12 @@ impl Reap {
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.critical_since
             .is_some_and(|since| now.saturating_duration_since(since) > self.after)
+    }
+
+    /// The same for an instance that is only silent, and that callers have no substitute for.
+    pub(crate) fn is_due_in_silence(&self, now: Instant) -> bool {
+        now.checked_sub(SILENCE_MAX)
+            .is_some_and(|earlier| self.is_due(earlier))
     }
 }
 

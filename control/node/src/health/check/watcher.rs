@@ -41,6 +41,8 @@ use super::script_run::Script;
 const REFUSAL_DELAY: Duration = Duration::from_secs(5);
 /// How often a server looks whether it must take over the checks of one that is cut off.
 const CUT_OFF_LOOK: Duration = Duration::from_secs(2);
+/// The shortest time between two searches for silent instances whose address is taken.
+const DISPLACEMENT_LOOK: Duration = Duration::from_secs(1);
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
@@ -101,13 +103,25 @@ pub fn watch_with(
         let mut cut_off = Vec::new();
         let mut cut_off_look = tokio::time::interval(CUT_OFF_LOOK);
         cut_off_look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut displacement_look = tokio::time::interval(DISPLACEMENT_LOOK);
+        displacement_look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut has_changes = true;
         watcher.apply_changes(&stop).await;
 
         loop {
             let next = watcher.next_due(term.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = subscription.changed() => watcher.apply_changes(&stop).await,
+                () = subscription.changed() => {
+                    has_changes = true;
+                    watcher.apply_changes(&stop).await;
+                }
+                _ = displacement_look.tick(), if has_changes && term.is_some() => {
+                    has_changes = false;
+                    if let Some(term) = &term {
+                        expiry::end_displaced(term).await;
+                    }
+                }
                 () = watcher.checks.shared.timer_moved.notified() => {}
                 () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
                 () = sleep_until(next) => watcher.write_due(term.as_ref()).await,

@@ -120,6 +120,12 @@ pub(super) fn database() -> Outcome {
     tests("binary(=interop) and test(/^database::/)")
 }
 
+pub(super) fn unheard() -> Outcome {
+    let packages = [("ip", "iproute2"), ("nft", "nftables")];
+    prepare(install::all(&packages, &[tools::CONSUL]))?;
+    tests("binary(=data_plane) and test(/^silence::.*long_/)")
+}
+
 pub(super) fn libraries() -> Outcome {
     let servers = [
         ("pg_lsclusters", "postgresql"),

@@ -312,6 +312,21 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "unheard",
+                "calls go on while the registry hears nothing from an instance for minutes",
+                runs::unheard,
+            ),
+            minutes: 5,
+            concerns: &[
+                "control/node/src/health",
+                "sdk/src/net",
+                "sdk/src/watch",
+                "tests/data_plane/silence",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "libraries",
                 "the examples with sqlx, redis-rs and actix-web follow a moving primary",
                 runs::libraries,
