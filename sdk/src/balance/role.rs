@@ -23,7 +23,7 @@ use super::settings::EndpointFilter;
 use crate::endpoint::{Endpoint, Health, SILENCE_LAG_MS};
 use crate::snapshot::Snapshot;
 
-/// Who has had the role of one balancer.
+/// The holders of the role of one balancer.
 #[derive(Debug, Default)]
 pub(super) struct Role {
     first_snapshot_ms: Option<u64>,
@@ -43,7 +43,7 @@ struct SoleHolder {
     identity: Identity,
     /// Stays as it is when the instance is removed.
     is_silent: bool,
-    /// The previous snapshot, which tells who has the role anew.
+    /// The previous snapshot, which tells the instances that have the role anew.
     seen: Arc<Snapshot>,
     claim: Option<Claim>,
 }

@@ -17,39 +17,69 @@ use crate::system::{self, AwaitingSocket};
 const UNACKNOWLEDGED_MAX: u32 = 5;
 /// The shortest time between two readings.
 const READ_EVERY: Duration = Duration::from_millis(900);
-/// How long a reading counts.
-const AGE_MAX: Duration = Duration::from_secs(3);
+/// The table of a host with many sockets takes long to read. The pause is this many times as long.
+const PAUSE_FACTOR: u32 = 20;
 
 /// All connections of the process share the readings, because one visits every socket.
 static READINGS: Mutex<Readings> = Mutex::new(Readings {
     latest: None,
-    begun_at: None,
+    is_reading: false,
 });
 
 struct Readings {
-    latest: Option<(Instant, HashSet<SocketAddr>)>,
-    begun_at: Option<Instant>,
+    latest: Option<Reading>,
+    is_reading: bool,
+}
+
+struct Reading {
+    unresponsive: HashSet<SocketAddr>,
+    next_at: Instant,
 }
 
 /// Returns whether no connection to an address gets an acknowledgement any more. Ask about once a
-/// second: each question starts the reading for the next.
+/// second: a question may start the reading for the next.
 pub(crate) fn is_unresponsive(address: SocketAddr) -> bool {
+    let now = Instant::now();
     let mut readings = READINGS.lock();
-    if readings
-        .begun_at
-        .is_none_or(|at| at.elapsed() >= READ_EVERY)
-        && let Ok(runtime) = tokio::runtime::Handle::try_current()
-    {
-        readings.begun_at = Some(Instant::now());
-        runtime.spawn_blocking(|| {
-            let found = unresponsive(system::awaiting_sockets());
-            READINGS.lock().latest = Some((Instant::now(), found));
-        });
-    }
 
+    // A reading from before a time without questions is outdated. The table has no IPv6 scopes.
     let address = SocketAddr::new(address.ip(), address.port());
     let latest = readings.latest.as_ref();
-    latest.is_some_and(|(at, found)| at.elapsed() < AGE_MAX && found.contains(&address))
+    let is_due = latest.is_none_or(|it| now >= it.next_at);
+    let is_listed = latest
+        .is_some_and(|it| now < it.next_at + 2 * READ_EVERY && it.unresponsive.contains(&address));
+
+    if is_due
+        && !readings.is_reading
+        && let Ok(runtime) = tokio::runtime::Handle::try_current()
+    {
+        readings.is_reading = true;
+        drop(readings);
+        let reader = Reader;
+        runtime.spawn_blocking(move || reader.read());
+    }
+    is_listed
+}
+
+/// The one reading in progress. It also ends if a runtime that shuts down never runs it.
+struct Reader;
+
+impl Reader {
+    fn read(self) {
+        let begun = Instant::now();
+        let reading = Reading {
+            unresponsive: unresponsive(system::awaiting_sockets()),
+            next_at: begun + READ_EVERY.max(PAUSE_FACTOR * begun.elapsed()),
+        };
+        READINGS.lock().latest = Some(reading);
+        drop(self);
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        READINGS.lock().is_reading = false;
+    }
 }
 
 /// One connection that is acknowledged proves that the host is there. Others may hang, as those do
