@@ -115,7 +115,8 @@ async fn freezing() -> u16 {
             let head = if String::from_utf8_lossy(&request).contains("websocket") {
                 "HTTP/1.1 101 X\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n"
             } else {
-                "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
+                "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\
+                 transfer-encoding: chunked\r\n\r\n"
             };
             stream.write_all(head.as_bytes()).await.unwrap();
             open.push(stream);
