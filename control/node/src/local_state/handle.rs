@@ -14,6 +14,7 @@ use callboard_cluster::identity::Identity;
 use callboard_cluster::{Cluster, Error};
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::api::query::Consistency;
+use callboard_proto::instance::STARTED_META;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Instance, InstanceId};
 use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
@@ -538,6 +539,29 @@ impl LocalState {
     pub fn writer_of_definition(&self, own: Option<&Text>) -> Writer {
         let token = own.cloned().or_else(|| self.shared.acl.definitions_token());
         token.map_or(Writer::Node, Writer::Token)
+    }
+
+    /// Fails for the registration of an SDK or a sidecar whose token has been deleted since, as when
+    /// the site has moved its service. The leader checks only the tokens of client agents.
+    pub(super) fn check_not_revoked(
+        &self,
+        writer: &Writer,
+        command: &Command,
+    ) -> Result<(), Error> {
+        let (Writer::Token(token), Command::Register(registration)) = (writer, command) else {
+            return Ok(());
+        };
+        let instance = registration.instance.as_ref();
+        let is_of_sdk = instance.is_some_and(|it| it.meta.get(STARTED_META).is_some());
+        if !is_of_sdk || !self.shared.cluster.is_server() {
+            return Ok(());
+        }
+
+        let registry = self.shared.cluster.registry();
+        match self.shared.acl.access(&registry, Some(&Secret::new(token))) {
+            Ok(_) => Ok(()),
+            Err(unknown) => Err(Error::Denied(unknown.to_string().into())),
+        }
     }
 
     pub(super) async fn propose(

@@ -219,6 +219,9 @@ impl Sync {
         let local = self.local.clone();
         let writes = missing.into_iter().map(async |(key, writer, commands)| {
             for command in commands {
+                if let Err(error) = local.check_not_revoked(&writer, &command) {
+                    return (key, Err(error));
+                }
                 if let Err(error) = local.propose(&writer, command).await {
                     return (key, Err(error));
                 }
