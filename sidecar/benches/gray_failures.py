@@ -10,6 +10,8 @@ there are zones. The peers ignore zones, which costs them the fewest calls. They
 and retries at another instance. Envoy has least_request and outlier detection that looks every second; HAProxy has leastconn and `observe`.
 "turns" calls the instances in turn, without a proxy.
 Where calls exceed the capacity, the peers' timeout is just below the callers'. With a hot key, all proxies hash without a bound on the load.
+Where one caller can overload its instances, HAProxy runs with several settings, and the table has the best: with and without `observe`,
+and with and without `maxconn` for each server and `timeout queue`. `--each-setting` prints them all.
 Only in a chain does a proxy repeat a request after a 503, and after 1 s. There a call has 3 s, and the peers eject nothing.
 A proxy that is not installed is left out; `cargo verify install` installs both.
 BIN_DIR has the binaries `callboard` and `callboard-sidecar`. Everything runs on loopback.
@@ -174,6 +176,24 @@ class Forwarder(Instance):
         return 200 if await call(next(self.ports), None, b"/", CHAIN_PATIENCE) == 200 else 503
 
 
+@dataclasses.dataclass(frozen=True)
+class Tuning:
+    """HAProxy's settings for overload."""
+
+    observes: bool = True
+    calls_per_worker: int = 0  # For `maxconn` of each server. 0 for no limit, and so no queue.
+    queue_share: float = 0  # `timeout queue`, as a share of the time that a call can wait and still be good.
+
+
+def tunings(proxy: Callable, scenario: Scenario) -> list[Tuning]:
+    """Returns the settings with which a proxy runs. `maxconn` counts the calls of one proxy, so it cannot protect an instance from many."""
+    if proxy is not haproxy or not scenario.workers or scenario.callers > 1:
+        return [Tuning()]
+    # A second call for each worker keeps it busy while a response travels. A short queue loses fewer calls after the overload has ended.
+    limits = [(0, 0), (1, 0.9), (1, 0.5), (2, 0.9)]
+    return [Tuning(observes, *limit) for observes in ([False] if scenario.chain else [True, False]) for limit in limits]
+
+
 @dataclasses.dataclass
 class Caller:
     """What one proxy is set up for."""
@@ -185,6 +205,7 @@ class Caller:
     port: int
     directory: str
     peers_count: bool
+    tuning: Tuning
 
     def peer_timeout(self) -> float:
         """Returns the time after which a call is bad, within the patience of its caller. Without a fault a timeout only does harm."""
@@ -282,9 +303,16 @@ def haproxy(args: argparse.Namespace, caller: Caller) -> list[str]:
     else:
         lines += ["balance " + ("roundrobin" if caller.peer_takes_turns() else "leastconn")]
 
+    # Calls beyond the workers wait in the proxy, which drops those that would be too late or whose caller has left.
+    tuning, first = caller.tuning, caller.instances[0]
+    if tuning.calls_per_worker and first.busy_until:
+        longest_wait = (CHAIN_TIMEOUT if scenario.chain else scenario.patience) - tuning.calls_per_worker * first.latency
+        lines += ["default-server maxconn %d" % (tuning.calls_per_worker * len(first.busy_until)),
+                  "timeout queue %dms" % (1000 * tuning.queue_share * longest_wait), "option abortonclose"]
+
     # Each passing check resets the count of errors, and only `rise` keeps a broken instance out: for 30 s, as in Envoy.
     # An instance that is only overloaded must return as soon as its queue is empty. One that stalls is back before that would help.
-    if scenario.fault and not scenario.chain and scenario.fault != "stalls":
+    if tuning.observes and scenario.fault and not scenario.chain and scenario.fault != "stalls":
         checks = "inter 1s rise 1" if scenario.fault == "overload" else "inter 10s rise 3"
         lines += ["default-server %s observe layer%d error-limit 3 on-error mark-down" % (checks, 4 if scenario.tcp else 7)]
     lines += ["server s%d 127.0.0.1:%d weight %d check" % (one.port, one.port, one.weight) + " backup" * (one in caller.standby)
@@ -343,8 +371,8 @@ async def scale_out(scenario: Scenario, instances: list[Instance], ports: list[i
     return new
 
 
-async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenario, instances: list[Instance], standby: list[Instance],
-                     cleanup: contextlib.ExitStack) -> list[int]:
+async def start_tier(args: argparse.Namespace, proxy: Callable, tuning: Tuning, scenario: Scenario, instances: list[Instance],
+                     standby: list[Instance], cleanup: contextlib.ExitStack) -> list[int]:
     """Starts instances and the proxies of their callers. Returns the ports to call."""
     for one in instances + standby:
         await one.start()
@@ -355,7 +383,7 @@ async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenar
     directory = cleanup.enter_context(tempfile.TemporaryDirectory())
     ports = [free_port() for _ in range(scenario.callers)]
     for port, zone in itertools.zip_longest(ports, scenario.zones, fillvalue=""):
-        command = proxy(args, Caller(scenario, instances, standby, zone, port, directory, args.peers_count))
+        command = proxy(args, Caller(scenario, instances, standby, zone, port, directory, args.peers_count, tuning))
         process = cleanup.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
         cleanup.callback(process.kill)
         for _ in range(200):
@@ -367,7 +395,7 @@ async def start_tier(args: argparse.Namespace, proxy: Callable, scenario: Scenar
     return ports
 
 
-async def measure(args, proxy, name, rate, all_started):
+async def measure(args, proxy, tuning, name, rate, all_started):
     scenario, draws = SCENARIOS[name], random.Random(args.seed)
     latency = (scenario.latency or args.latency) / 1000
     instances = [Instance(latency, scenario.weight if at == 0 else 1, scenario.zones and "abc"[at % 3], scenario.workers)
@@ -381,12 +409,12 @@ async def measure(args, proxy, name, rate, all_started):
 
     with contextlib.ExitStack() as cleanup:
         instances[-1].is_up = not scenario.streams
-        ports = await start_tier(args, proxy, scenario, instances, standby, cleanup)
+        ports = await start_tier(args, proxy, tuning, scenario, instances, standby, cleanup)
         if scenario.streams:
             await asyncio.sleep(NOTICED)
             new = await scale_out(scenario, instances, ports, cleanup)
         if scenario.chain:
-            ports = await start_tier(args, proxy, scenario, [Forwarder(ports) for _ in instances], [], cleanup)
+            ports = await start_tier(args, proxy, tuning, scenario, [Forwarder(ports) for _ in instances], [], cleanup)
         idle = {port: None if scenario.tcp else [] for port in ports}
         await all_started.wait()
 
@@ -422,10 +450,22 @@ async def table(args):
     print("%-10s %8s" % ("scenario", "calls/s") + "".join("%9s" % proxy.__name__ for proxy in proxies))
     for name in args.only.split(","):
         rates = [SCENARIOS[name].rate] if SCENARIOS[name].rate else [int(rate) for rate in args.rates.split(",")]
-        all_started = asyncio.Barrier(len(proxies) * len(rates))
-        figures = await asyncio.gather(*(measure(args, proxy, name, rate, all_started) for rate in rates for proxy in proxies))
-        for at, rate in enumerate(rates):
-            print("%-10s %8d" % (name, rate) + "".join("%9.1f" % figure for figure in figures[at * len(proxies):][:len(proxies)]), flush=True)
+        # Further settings run afterwards, a few at a time. One thread makes all calls, and would fall behind its rate.
+        settings = [(proxy, tuning) for proxy in proxies for tuning in tunings(proxy, SCENARIOS[name])]
+        settings.sort(key=lambda setting: setting[1] != tunings(setting[0], SCENARIOS[name])[0])
+        figures = {}
+        for first in range(0, len(settings), len(proxies)):
+            runs = [(rate, *setting) for rate in rates for setting in settings[first:first + len(proxies)]]
+            all_started = asyncio.Barrier(len(runs))
+            results = await asyncio.gather(*(measure(args, proxy, tuning, name, rate, all_started) for rate, proxy, tuning in runs))
+            figures.update(zip(runs, results))
+
+        for rate in rates:
+            best = [min(figures[rate, proxy, tuning] for tuning in tunings(proxy, SCENARIOS[name])) for proxy in proxies]
+            print("%-10s %8d" % (name, rate) + "".join("%9.1f" % figure for figure in best), flush=True)
+            if args.each_setting and haproxy in proxies:
+                for tuning in tunings(haproxy, SCENARIOS[name]):
+                    print("    haproxy %5.1f with %s" % (figures[rate, haproxy, tuning], tuning), flush=True)
 
 
 def main():
@@ -437,6 +477,7 @@ def main():
     parser.add_argument("--envoy", default=shutil.which("envoy") or installed)
     parser.add_argument("--only", default=",".join(SCENARIOS))
     parser.add_argument("--peers-count", action="store_true", help="with streams too, the peers have least_request and leastconn")
+    parser.add_argument("--each-setting", action="store_true", help="print HAProxy's figure for each of its settings too")
     parser.add_argument("--rates", default="10,100")
     for name, default in ("seconds", 30), ("instances", 5), ("latency", 10), ("seed", 2):
         parser.add_argument("--" + name, type=int, default=default)
