@@ -23,6 +23,7 @@
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `silence` | instances that the registry hears nothing from: a lost node, a lost host, a move |
+//! | `plain_proxy` | generated worlds, in which no client may do worse than with HAProxy |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
 mod acme;
@@ -45,6 +46,7 @@ mod login;
 mod matrix;
 mod mesh_calls;
 mod one_command;
+mod plain_proxy;
 mod pod;
 mod presence;
 mod rate_limits;

@@ -136,6 +136,24 @@ impl Lan {
         );
     }
 
+    /// Drops the packets between a host and the others that have one of these ports at either end.
+    pub fn cut_off_ports(&self, host: usize, ports: &[u16]) {
+        let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
+        let ports = ports.join(", ");
+
+        for other in (0..self.hosts.len()).filter(|&other| other != host) {
+            for (at, from) in [(host, other), (other, host)] {
+                let rule = format!("add rule inet wall input ip saddr {}", self.address(from));
+                self.nft(
+                    at,
+                    &format!(
+                        "{rule} th sport {{ {ports} }} drop; {rule} th dport {{ {ports} }} drop"
+                    ),
+                );
+            }
+        }
+    }
+
     /// Lets all packets through again.
     pub fn open_all(&self) {
         for host in 0..self.hosts.len() {

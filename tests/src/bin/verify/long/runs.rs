@@ -14,9 +14,6 @@ use crate::nextest::{self, Build};
 use crate::step::{Outcome, Stop, run};
 use crate::steps::INSTALL;
 
-/// The variable with the number of simulated clusters.
-pub(super) const SEEDS_VARIABLE: &str = "CALLBOARD_SEEDS";
-
 const CLIENT_PACKAGES: &[Package] = &[
     ("victoria-metrics", "victoria-metrics"),
     ("gpg", "gnupg"),
@@ -126,6 +123,18 @@ pub(super) fn unheard() -> Outcome {
     tests("binary(=data_plane) and test(/^silence::.*long_/)")
 }
 
+/// The profile `long` gives the test the time for all its worlds.
+pub(super) fn plain_proxy() -> Outcome {
+    let packages = [
+        ("haproxy", "haproxy"),
+        ("ip", "iproute2"),
+        ("nft", "nftables"),
+    ];
+    install::all(&packages, &[tools::CONSUL])?;
+    let mut command = nextest::command_for("data_plane", Build::Debug, "test(plain_proxy::long_)")?;
+    nextest::run_whole(command.args(["--profile", "long"]))
+}
+
 pub(super) fn libraries() -> Outcome {
     let servers = [
         ("pg_lsclusters", "postgresql"),
@@ -178,8 +187,7 @@ pub(super) fn instructions() -> Outcome {
 }
 
 pub(super) fn seeds() -> Outcome {
-    let count = std::env::var(SEEDS_VARIABLE).unwrap_or_else(|_| "10000".to_owned());
-    simulate(&["--seeds", &count])
+    simulate(&["--seeds", &seed::count(10_000).to_string()])
 }
 
 pub(super) fn upgrade() -> Outcome {

@@ -1,5 +1,7 @@
 //! The long steps, in groups by what they need, and the changes that concern each.
 
+use callboard_tests::seed;
+
 use super::runs::{self, simulate, soak};
 use crate::step::Step;
 use crate::{docker, documented, features, fuzz, steps, systems};
@@ -324,6 +326,22 @@ const DEBUG: Group = Group {
                 "tests/data_plane/silence",
             ],
             length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
+                "plain-proxy",
+                "no client does worse than with HAProxy, in 60 generated worlds",
+                runs::plain_proxy,
+            ),
+            minutes: 20,
+            concerns: &[
+                "sdk/src",
+                "sidecar/src",
+                "control/node/src/health",
+                "Cargo.lock",
+                "tests/data_plane/plain_proxy",
+            ],
+            length_variable: Some(seed::COUNT_VARIABLE),
         },
         LongStep {
             step: Step::new(
@@ -683,7 +701,7 @@ const SIMULATOR: Group = Group {
                 "control/registry/src",
                 "Cargo.lock",
             ],
-            length_variable: Some(runs::SEEDS_VARIABLE),
+            length_variable: Some(seed::COUNT_VARIABLE),
         },
         LongStep {
             step: Step::new("bugs", "the simulator finds known bugs", || {
