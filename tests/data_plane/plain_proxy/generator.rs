@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use fastrand::Rng;
 
 use super::world::{
-    CLIENTS_HOST, Caller, Client, Deployment, Entry, Fault, HOSTS, Habit, Outage, Protocol,
+    CLIENTS_HOST, Caller, Check, Client, Deployment, Entry, Fault, HOSTS, Habit, Outage, Protocol,
     Registry, Route, Service, Victim, World,
 };
 
@@ -48,7 +48,20 @@ pub(super) fn world(seed: u64) -> World {
         let is_flooded = flooded == Some(number);
         service.clients = clients(&mut draw, service, world.length_ms, is_flooded);
     }
+
+    for service in &mut world.services {
+        if can_do_without_sidecar(service) && draw.percent(50) {
+            service.check = Check::TcpByNode;
+        }
+    }
     world
+}
+
+/// Without a sidecar there is no inbound port, no upstream and no drain.
+fn can_do_without_sidecar(service: &Service) -> bool {
+    !service.entry.has_inbound_port()
+        && service.dependency.is_none()
+        && service.deployment.is_none()
 }
 
 /// A flood fills many windows of one HTTP/2 connection with small messages. A debug build needs a
@@ -109,7 +122,11 @@ fn service(draw: &mut Draw, world: &World, number: usize) -> Service {
         habit,
         hosts: (0..instances).map(|it| (first_host + it) % HOSTS).collect(),
         entry,
-        has_http_check: protocol == Protocol::Http1 && draw.percent(50),
+        check: if protocol == Protocol::Http1 && draw.percent(50) {
+            Check::Http
+        } else {
+            Check::Tcp
+        },
         round_trip_ms: if is_far { draw.time_ms(30..=150) } else { 0 },
         dependency: has_dependency.then(|| draw.any(&[number, any_service])),
         caller: draw.weighted(&[
@@ -359,7 +376,7 @@ fn the_worlds_of_the_long_step_have_every_property() {
 
     let properties = "Callboard,Consul,1 server,3 server,the leader,the node of,stopped,killed,\
         paused,cut off,for 80000 ms,Http1,Grpc,Tcp,all addresses,host's address,inbound port,mesh,\
-        check by HTTP,the Sdk,the Sidecar,round trip,GOAWAY,accept queue,blocks a host,restarts,\
+        HTTP check,node's TCP check,the Sdk,the Sidecar,round trip,GOAWAY,accept queue,blocks a host,restarts,\
         Quick,Slow,Hung,Failing,Optional,LongPoll,Upload,Download,Nested,Sampled,Unread,\
         Subscription,Pooled,10 at once";
     for property in properties.split(',') {

@@ -26,6 +26,11 @@ struct Node {
     http: Http,
 }
 
+/// The HTTP API of the node on the host with this address.
+pub(super) fn api(address: &str) -> Http {
+    Http::new(format!("{address}:8500").parse().unwrap())
+}
+
 impl Nodes {
     /// Returns when every node is in the catalog.
     pub(super) fn start(world: &World, lan: &Lan, directory: &Path) -> Self {
@@ -98,6 +103,8 @@ impl Node {
             .args(["-client", &format!("127.0.0.1 {address}")])
             .args(["-encrypt", GOSSIP_KEY, "-retry-interval", "1s", "-data-dir"])
             .arg(directory.join(&name));
+        // Consul's default. With less, debug builds on a busy machine may not finish an election.
+        command.args(["-hcl", "performance { raft_multiplier = 5 }"]);
         if world.registry == Registry::Consul {
             command.arg("-hcl=disable_update_check=true");
         }
@@ -111,7 +118,7 @@ impl Node {
         Self {
             process: Process::start(&mut command),
             command,
-            http: Http::new(format!("{address}:8500").parse().unwrap()),
+            http: api(&address),
         }
     }
 

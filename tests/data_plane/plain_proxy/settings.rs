@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::layout::{ADMIN_PORT, HAPROXY_READY_PORT, Instance, Side};
-use super::world::{Caller, Entry, Protocol, Service, World};
+use super::world::{Caller, Check, Entry, Protocol, Service, World};
 
 /// A refused connection goes to the next instance, three times by default. No timeout decides a call.
 const HAPROXY_DEFAULTS: &str = "\
@@ -41,11 +41,7 @@ pub(super) fn haproxy(world: &World, addresses: &[String]) -> String {
                 service: position,
                 number,
             };
-            let port = if service.round_trip_ms > 0 {
-                instance.relay_port()
-            } else {
-                instance.application_port()
-            };
+            let port = direct_port(service, instance);
             let address = &addresses[host];
             text += &format!("    server s{number} {address}:{port} {options}\n");
         }
@@ -66,7 +62,7 @@ pub(super) fn sidecar_of_instance(world: &World, instance: Instance, address: &s
         "service": {"name": service.name, "port": instance.application_port()},
     });
 
-    if service.has_http_check {
+    if service.check == Check::Http {
         settings["service"]["check_http"] = "/health".into();
     }
     if service.round_trip_ms > 0 {
@@ -85,6 +81,26 @@ pub(super) fn sidecar_of_instance(world: &World, instance: Instance, address: &s
         settings["upstreams"] = json!([upstream(dependency, instance.dependency_port())]);
     }
     settings
+}
+
+/// The registration of an instance without a sidecar. Its check has the times of a sidecar's.
+pub(super) fn registration(world: &World, instance: Instance, address: &str) -> Value {
+    let service = &world.services[instance.service];
+    let port = direct_port(service, instance);
+    json!({
+        "Name": service.name,
+        "Port": port,
+        "Check": {"TCP": format!("{address}:{port}"), "Interval": "2s", "Timeout": "1s"},
+    })
+}
+
+/// The port for callers of an instance without an inbound port.
+fn direct_port(service: &Service, instance: Instance) -> u16 {
+    if service.round_trip_ms > 0 {
+        instance.relay_port()
+    } else {
+        instance.application_port()
+    }
 }
 
 fn upstream(service: &Service, port: u16) -> Value {

@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::layout::{Instance, Side};
 use super::role::Role;
 use super::tally::Tally;
-use super::world::{CLIENTS_HOST, Deployment, HOSTS, World};
-use super::{application, clients, settings};
+use super::world::{CLIENTS_HOST, Check, Deployment, HOSTS, World};
+use super::{application, clients, registry, settings};
 
 /// What all processes of a world are started with.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) struct Site<'a> {
     pub(super) directory: &'a Path,
 }
 
-/// An application, on our side with the sidecar that runs it.
+/// An application, with the sidecar that runs it if it has one.
 pub(super) struct Unit {
     pub(super) name: String,
     pub(super) deployment: Option<Deployment>,
@@ -61,17 +61,24 @@ impl Site<'_> {
         let service = &self.world.services[instance.service];
         let name = format!("{}-{}", service.name, instance.number);
         let host = service.hosts[instance.number];
+        let address = self.lan.address(host);
 
-        let mut command = match instance.side {
-            Side::Ours => {
-                let settings =
-                    settings::sidecar_of_instance(self.world, instance, &self.lan.address(host));
-                let mut sidecar = self.sidecar(host, &["run"], &name, &settings);
-                sidecar.arg("--");
-                sidecar
+        let mut command = self.lan.host(host).inside(Path::new("env"));
+        match (instance.side, service.check) {
+            (Side::Plain, _) => {}
+            (Side::Ours, Check::TcpByNode) => {
+                let registration = settings::registration(self.world, instance, &address);
+                let node = registry::api(&address);
+                let _confirmed = node
+                    .put_json("/v1/agent/service/register", &registration)
+                    .ok();
             }
-            Side::Plain => self.lan.host(host).inside(Path::new("env")),
-        };
+            (Side::Ours, Check::Tcp | Check::Http) => {
+                let settings = settings::sidecar_of_instance(self.world, instance, &address);
+                command = self.sidecar(host, &["run"], &name, &settings);
+                command.arg("--");
+            }
+        }
         Role::Application(instance).append_to(&mut command, self.world.seed, &self.addresses());
 
         Unit {

@@ -57,8 +57,7 @@ pub(super) struct Service {
     /// The host of each instance.
     pub(super) hosts: Vec<usize>,
     pub(super) entry: Entry,
-    /// Whether its check asks for a path. The default check only connects.
-    pub(super) has_http_check: bool,
+    pub(super) check: Check,
     pub(super) round_trip_ms: u64,
     /// The service that [`Route::Nested`] calls, which may be this one.
     pub(super) dependency: Option<usize>,
@@ -102,6 +101,15 @@ pub(super) enum Entry {
     HostAddress,
     Inbound,
     Mesh,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Check {
+    /// The default of a sidecar.
+    Tcp,
+    Http,
+    /// The instance has no sidecar. It is registered at its node, which connects to its port.
+    TcpByNode,
 }
 
 /// What the clients call through on our side.
@@ -273,10 +281,14 @@ impl Display for Service {
             Entry::Inbound => "behind an inbound port",
             Entry::Mesh => "in the mesh",
         };
-        let check = if self.has_http_check { "HTTP" } else { "TCP" };
+        let check = match self.check {
+            Check::Tcp => "its sidecar's TCP check",
+            Check::Http => "its sidecar's HTTP check",
+            Check::TcpByNode => "its node's TCP check",
+        };
         write!(
             out,
-            "{} serves {:?} on the hosts {:?}, {entry}, with a check by {check}. Clients use the {:?}.",
+            "{} serves {:?} on the hosts {:?}, {entry}, with {check}. Clients use the {:?}.",
             self.name, self.protocol, self.hosts, self.caller
         )?;
 
