@@ -50,9 +50,31 @@ pub(super) fn world(seed: u64) -> World {
     }
 
     for service in &mut world.services {
-        if can_do_without_sidecar(service) && draw.percent(50) {
+        let chance = match service.habit {
+            // An operator who registers a TCP check there has asked for the missing logins.
+            Habit::BlocksHosts { .. } => 0,
+            Habit::SmallQueue { .. } => 80,
+            Habit::None | Habit::Retires { .. } => 40,
+        };
+        if can_do_without_sidecar(service) && draw.percent(chance) {
             service.check = Check::TcpByNode;
         }
+    }
+
+    // The loss of a node matters most where it has instances, and the clients still have theirs.
+    let instances = world.services.iter().flat_map(|service| &service.hosts);
+    let hosts: Vec<usize> = instances
+        .copied()
+        .filter(|&host| host != CLIENTS_HOST)
+        .collect();
+    if let Some(Outage {
+        node: Victim::OnHost(host),
+        ..
+    }) = &mut world.outage
+        && !hosts.is_empty()
+        && draw.percent(80)
+    {
+        *host = draw.any(&hosts);
     }
     world
 }
@@ -70,6 +92,7 @@ fn can_be_flooded(service: &Service) -> bool {
     service.protocol == Protocol::Grpc
         && service.caller == Caller::Sidecar
         && service.hosts.len() == 1
+        && service.habit == Habit::None
         && !service.entry.has_inbound_port()
 }
 
@@ -186,7 +209,7 @@ fn clients(draw: &mut Draw, service: &Service, length_ms: u64, is_flooded: bool)
 
     routes
         .into_iter()
-        .map(|route| client(draw, route, from_ms..=length_ms))
+        .map(|route| client(draw, service, route, from_ms..=length_ms))
         .collect()
 }
 
@@ -213,10 +236,10 @@ fn tcp_routes(draw: &mut Draw, service: &Service, length_ms: u64) -> Vec<Route> 
 
 fn http_routes(draw: &mut Draw, service: &Service) -> Vec<Route> {
     let slow = Route::Slow {
-        ms: draw.time_ms(200..=1200),
+        ms: draw.time_ms(200..=900),
     };
     let mut routes = draw
-        .any(&[&[Route::Quick][..], &[slow], &[Route::Quick, slow]])
+        .any(&[&[Route::Quick][..], &[slow], &[slow], &[Route::Quick, slow]])
         .to_vec();
 
     let is_far = service.round_trip_ms > 0;
@@ -246,7 +269,7 @@ fn http_routes(draw: &mut Draw, service: &Service) -> Vec<Route> {
     let after_ms = draw.time_ms(100..=1500);
     let every_ms = draw.any(&[200, 1000, 8000]);
     routes.extend(draw.some(&[
-        (30, Route::Hung),
+        (45, Route::Hung),
         (20, Route::Failing),
         (20, Route::Optional { ms }),
         (20, Route::LongPoll { ms: poll_ms }),
@@ -260,10 +283,15 @@ fn http_routes(draw: &mut Draw, service: &Service) -> Vec<Route> {
 }
 
 /// A client whose calls begin within `span_ms`, and can finish within it.
-fn client(draw: &mut Draw, route: Route, span_ms: RangeInclusive<u64>) -> Client {
+fn client(
+    draw: &mut Draw,
+    service: &Service,
+    route: Route,
+    span_ms: RangeInclusive<u64>,
+) -> Client {
     let (from_ms, until_ms) = span_ms.into_inner();
     let patience_ms = match route {
-        Route::Hung => draw.time_ms(500..=2500),
+        Route::Hung => draw.time_ms(1000..=2500),
         Route::Optional { .. } => draw.time_ms(50..=400),
         Route::Upload { .. } | Route::Download { .. } => 30_000,
         Route::Subscription { .. } | Route::Pooled { .. } => 10_000,
@@ -284,13 +312,17 @@ fn client(draw: &mut Draw, route: Route, span_ms: RangeInclusive<u64>) -> Client
             (from_ms..until_ms - 8000).step_by(8000).collect()
         }
         _ => {
-            let per_second = match route {
-                Route::Hung => draw.0.u64(2..=10),
+            let mut per_second = match route {
+                Route::Hung => draw.0.u64(4..=10),
                 Route::Failing | Route::Optional { .. } => draw.0.u64(1..=5),
                 Route::LongPoll { .. } => 1,
                 Route::Sampled { .. } => 2,
                 _ => draw.0.u64(1..=3),
             };
+            // Without HTTP/2, many calls need a TLS handshake, which is slow in a debug build.
+            if service.entry == Entry::Mesh && service.protocol != Protocol::Grpc {
+                per_second = 1;
+            }
             if !matches!(route, Route::Sampled { .. }) {
                 burst = draw.weighted(&[(4, 1), (1, 4), (1, 10)]);
             }

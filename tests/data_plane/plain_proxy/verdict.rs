@@ -105,15 +105,27 @@ fn failures_by_restarts(world: &World, service: &Service, client: &Client) -> us
             // Each may be at the instance that ends.
             client.starts_ms.len()
         } else if may_be_alone {
-            let leeway = deployment.at_ms..deployment.at_ms + LEEWAY_MS;
-            let starts = client.starts_ms.iter();
-            starts.filter(|start| leeway.contains(start)).count()
+            busiest_leeway(client, deployment.at_ms)
         } else {
             // One may arrive just as its connection closes.
             1
         };
     }
     failures
+}
+
+/// The most calls that a client begins within the leeway, anywhere after `from_ms`.
+fn busiest_leeway(client: &Client, from_ms: u64) -> usize {
+    let starts = client.starts_ms.iter();
+    let calls_from = |&first: &u64| {
+        let leeway = first..first + LEEWAY_MS;
+        starts
+            .clone()
+            .filter(|start| leeway.contains(start))
+            .count()
+    };
+    let firsts = starts.clone().filter(|&&start| start >= from_ms);
+    firsts.map(calls_from).max().unwrap_or(0)
 }
 
 fn must_succeed(world: &World, service: &Service, client: &Client) -> bool {

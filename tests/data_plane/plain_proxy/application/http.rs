@@ -22,6 +22,9 @@ use crate::plain_proxy::{Error, wire};
 
 /// The size of a message of a download.
 const PIECE_BYTES: usize = 64 * 1024;
+/// A flood comes in parts, so that other calls do not wait for the CPU of a debug build.
+const MESSAGES_AT_ONCE: usize = 400;
+const PAUSE_AFTER_MESSAGES: Duration = Duration::from_millis(100);
 /// Far longer than its clients wait. Without an end, HAProxy's calls would use up the open files.
 const HUNG_MS: u64 = 30_000;
 /// Longer than any world.
@@ -152,8 +155,11 @@ async fn write_body(
         }
         Route::Sampled { messages } | Route::Unread { messages } => {
             // Each message is a frame of its own, as with grpc-go.
-            for _ in 0..messages {
+            for number in 1..=messages {
                 sender.send(Frame::data(wire::SMALL_MESSAGE)).await?;
+                if number % MESSAGES_AT_ONCE == 0 {
+                    sleep(PAUSE_AFTER_MESSAGES).await;
+                }
             }
             sender.closed().await;
         }
