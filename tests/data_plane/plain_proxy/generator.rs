@@ -76,6 +76,14 @@ pub(super) fn world(seed: u64) -> World {
     {
         *host = draw.any(&hosts);
     }
+
+    // A route that begins to hang meets a caller that has learned from the healthy ones alone.
+    for client in world.services.iter_mut().flat_map(|it| &mut it.clients) {
+        if client.route == Route::Hung && draw.percent(70) {
+            let first_third = client.starts_ms.len() / 3;
+            client.starts_ms.drain(..first_third);
+        }
+    }
     world
 }
 
