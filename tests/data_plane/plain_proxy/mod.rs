@@ -37,8 +37,8 @@ use parking_lot::Mutex;
 /// An error that ends a call or a program.
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Worlds that are short and light, and differ much.
-const SHORT_SEEDS: [u64; 2] = [1, 2];
+/// Light worlds with one server, which starts quickly: one with Consul, and one with Callboard.
+const SHORT_SEEDS: [u64; 2] = [17, 12];
 /// The number of worlds in the long step, unless [`seed::COUNT_VARIABLE`] has another.
 const LONG_COUNT: u64 = 60;
 
