@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use callboard::internal::registration::DrainGate;
 use http::HeaderValue;
 use tokio_util::task::TaskTracker;
 
@@ -53,6 +54,8 @@ pub(crate) struct Worker {
     /// Whether the inbound port delivers no further requests, because the application or its
     /// upstreams are about to end.
     pub(crate) application_ending: AtomicBool,
+    /// Decides about inbound requests while the last instance drains; shared by all workers.
+    pub(crate) gate: DrainGate,
     /// Which ports are closed, so that their idle connections and quiet streams are ended.
     pub(crate) closed: ClosedPorts,
     /// Whether another process accepts the connections.
@@ -86,7 +89,12 @@ pub(crate) struct Client {
 
 impl Worker {
     /// Builds the state of a worker, without starting its thread.
-    pub(crate) fn new(config: &Config, capacity: Arc<Capacity>, log: Arc<AccessLog>) -> Worker {
+    pub(crate) fn new(
+        config: &Config,
+        capacity: Arc<Capacity>,
+        log: Arc<AccessLog>,
+        gate: DrainGate,
+    ) -> Worker {
         let timeouts = &config.timeouts;
         Worker {
             counters: Arc::default(),
@@ -97,6 +105,7 @@ impl Worker {
             capacity,
             draining: AtomicBool::new(false),
             application_ending: AtomicBool::new(false),
+            gate,
             closed: ClosedPorts::default(),
             replaced: AtomicBool::new(false),
             log,

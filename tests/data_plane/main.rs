@@ -6,6 +6,9 @@
 //! | `application`, `examples`, `shards`, `traces` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
+//! | `grpc_go` | clients of grpc-go that share a sidecar's connection |
+//! | `harmless_checks` | what TCP checks do to MariaDB, and to a busy server |
+//! | `last_instance` | the drain of the only instance behind an inbound port |
 //! | `one_command` | `run` with chosen ports, callers without a port, outside services, and a start that waits |
 //! | `login`, `pod` | logins, the hooks of a pod, and what the sidecar takes from one |
 //! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
@@ -38,8 +41,11 @@ mod docker;
 mod edge;
 mod examples;
 mod failover;
+mod grpc_go;
+mod harmless_checks;
 mod https_collector;
 mod intentions;
+mod last_instance;
 mod live_settings;
 mod local_application;
 mod login;

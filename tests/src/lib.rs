@@ -21,6 +21,7 @@
 //! | `namespace` | a network namespace |
 //! | `network` | a network namespace with a link that can be cut |
 //! | `lan` | several such hosts, with a firewall between any two |
+//! | `delay` | a relay that makes a server seem far away |
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
@@ -44,6 +45,7 @@ pub mod change_stream;
 pub mod conformance;
 pub mod consul;
 pub mod datacenter;
+pub mod delay;
 pub mod description;
 pub mod disk;
 pub mod dns;

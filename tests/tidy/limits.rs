@@ -29,9 +29,10 @@ impl Visit<'_> for Constants {
 }
 
 /// The files of the SDK and the sidecar with the limits of files and of the edge.
-const DATA_PLANE: [&str; 7] = [
+const DATA_PLANE: [&str; 8] = [
     "sdk/src/net/bounded_file.rs",
     "sdk/src/net/tls.rs",
+    "sdk/src/net/windows.rs",
     "sidecar/src/config/file.rs",
     "sidecar/src/clients/usage.rs",
     "sidecar/src/config/edge.rs",

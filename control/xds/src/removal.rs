@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use callboard::internal::net::knock;
 use callboard::watch::MassRemovalSettings;
-use tokio::net::TcpStream;
 
 use crate::build::Backend;
 
@@ -73,8 +73,8 @@ pub(crate) async fn gone(mut instances: Vec<SocketAddr>) {
 
 async fn accepts(address: SocketAddr, limit: Duration) -> bool {
     matches!(
-        tokio::time::timeout(limit, TcpStream::connect(address)).await,
-        Ok(Ok(_))
+        tokio::time::timeout(limit, knock(address)).await,
+        Ok(Ok(()))
     )
 }
 

@@ -34,7 +34,7 @@ impl Draining {
         &self.0
     }
 
-    /// Waits until the server has stopped accepting connections.
+    /// Waits until callers have had time to notice the drain.
     pub async fn begun(&self) {
         self.0.cancelled().await;
     }

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::Route;
 use axum::routing::future::RouteFuture;
-use http::{Method, Version};
+use http::{Method, StatusCode, Version};
+use http_body_util::BodyExt as _;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tower::service_fn;
 use tower_layer::layer_fn;
@@ -24,10 +26,11 @@ use super::observe::Observer;
 use super::subscriptions::end_when_quiet;
 use super::unsent::Unsent;
 use super::upgrades::Upgrades;
+use crate::call::classify::served_route_hash;
 use crate::call::{RequestContext, gateway_timeout, is_grpc};
-use crate::load::{LoadReporter, Serving};
+use crate::load::{LoadReporter, Serving, Undelivered};
 use crate::rate_limit::{self, RateLimiter};
-use crate::registration::InFlightRequest;
+use crate::registration::{DrainGate, InFlightRequest};
 use crate::tower::FlightLayer;
 
 /// What the requests of one server share.
@@ -42,6 +45,7 @@ pub(super) struct Handling {
     /// None if the server does not follow its connections.
     pub(super) upgrades: Option<Upgrades>,
     pub(super) draining: Draining,
+    pub(super) gate: DrainGate,
     /// Ends the streams that are still busy.
     pub(super) overdue: CancellationToken,
 }
@@ -63,7 +67,41 @@ impl Handling {
         let handling = Arc::new(self);
         router.layer(layer_fn(move |mut route: Route| {
             let handling = Arc::clone(&handling);
-            service_fn(move |request| Arc::clone(&handling).handle(&mut route, request))
+            service_fn(move |request| {
+                let handling = Arc::clone(&handling);
+                if handling.gate.is_in_use() {
+                    // Boxed, to keep the future of other requests small.
+                    Either::Left(Box::pin(handling.handle_at_gate(route.clone(), request)))
+                } else {
+                    Either::Right(handling.handle(&mut route, request))
+                }
+            })
+        }))
+    }
+
+    /// Handles a request that reaches the last instance during its drain.
+    async fn handle_at_gate(
+        self: Arc<Self>,
+        mut route: Route,
+        request: Request,
+    ) -> Result<Response, Infallible> {
+        let Some(mut newcomer) = self.gate.admit(served_route_hash(&request)).await else {
+            let text = "the server is shutting down";
+            let mut refusal = (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+            Undelivered::Closing.mark(&mut refusal);
+            return Ok(refusal);
+        };
+
+        let method = request.method().clone();
+        let response = self.handle(&mut route, request).await?;
+        newcomer.responded(&method, &response);
+
+        // The closure keeps the newcomer for as long as the body lasts.
+        Ok(response.map(|body| {
+            Body::new(body.map_err(move |error| {
+                let _kept = &newcomer;
+                error
+            }))
         }))
     }
 

@@ -10,10 +10,9 @@ use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Request};
 use axum::response::{IntoResponse, Response};
-use axum::serve::{IncomingStream, Listener};
+use axum::serve::Listener;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body::{Frame, SizeHint};
@@ -26,7 +25,6 @@ use tower_service::Service as _;
 use super::accept::PlainListener;
 use super::observe::Observer;
 use super::plaintext_count::PlaintextCount;
-use super::upgrades::FollowedListener;
 use crate::call::is_grpc;
 use crate::error::{Cause, Rejection, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
@@ -173,12 +171,6 @@ impl AsyncWrite for Accepted {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-impl Connected<IncomingStream<'_, FollowedListener<MeshListener>>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, FollowedListener<MeshListener>>) -> Self {
-        stream.io().stream.peer.clone()
     }
 }
 

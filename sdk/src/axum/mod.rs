@@ -6,6 +6,7 @@
 //! instance is deregistered. `tonic::serve` shares all of this.
 
 mod accept;
+mod connections;
 mod draining;
 mod handling;
 #[cfg(feature = "tls")]

@@ -1,22 +1,23 @@
 //! Runs a server from its bound listener to its last call: start, register, wait, leave.
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::serve::ListenerExt as _;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::accept::{PlainListener, plain};
+use super::connections;
 use super::draining::Draining;
 use super::handling::Handling;
 #[cfg(feature = "tls")]
-use super::mesh::{MeshListener, Peer, enforce};
+use super::mesh::{MeshListener, enforce};
 use super::observe::Observer;
 use super::probes::Probes;
 use super::unsent::Unsent;
@@ -26,7 +27,7 @@ use crate::client::Client;
 use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, Responder};
 use crate::registration::{
-    Drain, Drained, InFlight, Patience, Registered, Service, time_to_end_streams,
+    Drain, DrainGate, Drained, InFlight, Patience, Registered, Service, time_to_end_streams,
 };
 use crate::tower::FlightLayer;
 
@@ -72,35 +73,30 @@ pub fn serve(listener: TcpListener, router: Router) -> Serve {
     serve.probes("/live", "/ready")
 }
 
-/// Runs axum's server until `stop` is cancelled and the last connection has ended.
+/// Serves the router until `stop` is cancelled and the last connection has ended.
 async fn run_axum(
     acceptor: Acceptor,
     router: Router,
     stop: CancellationToken,
     upgrades: Upgrades,
 ) -> Result<(), Cause> {
-    let stopped = stop.cancelled_owned();
+    // Otherwise each request would build its route anew.
+    let router = router.with_state(());
     match acceptor {
         Acceptor::Plain(listener) => {
-            let make_service = router.into_make_service_with_connect_info::<SocketAddr>();
-            // axum gives the address of a client only for its own kinds of listener.
-            let listener = upgrades.follow(listener).tap_io(|_stream| {});
-            let server = axum::serve(listener, make_service);
-            Ok(server.with_graceful_shutdown(stopped).await?)
+            let listener = upgrades.follow(listener);
+            connections::serve(listener, |_, address| address, router, stop).await;
         }
         #[cfg(feature = "tls")]
         Acceptor::Mesh(listener) => {
-            use axum::ServiceExt as _;
-
             // Wrapped around the router, because `Router::layer` would run after the routing,
             // which has to see the normalized path.
-            let router = router.with_state(());
             let service = tower::service_fn(move |request| enforce(request, router.clone()));
-            let make_service = service.into_make_service_with_connect_info::<Peer>();
-            let server = axum::serve(upgrades.follow(listener), make_service);
-            Ok(server.with_graceful_shutdown(stopped).await?)
+            let listener = upgrades.follow(listener);
+            connections::serve(listener, |io, _| io.stream.peer.clone(), service, stop).await;
         }
     }
+    Ok(())
 }
 
 /// The source of a server's connections.
@@ -296,7 +292,7 @@ impl Registering {
                 server.probes.flight.leave();
                 let grace = server.drain.grace;
                 let upgrades = server.upgrades.clone();
-                let finished = tokio::time::timeout(grace, server.finish_in_time()).await.is_ok();
+                let finished = tokio::time::timeout(grace, server.finish_in_time(ready(false))).await.is_ok();
                 return Ok(with_upgrades(Drained { finished, deregistered: false }, &upgrades));
             }
         };
@@ -353,7 +349,9 @@ impl Registering {
         let unsent = Unsent::default();
         let flight = FlightLayer::new(in_flight.clone());
         let stop = CancellationToken::new();
+        let draining = stop.child_token();
         let overdue = CancellationToken::new();
+        let gate = DrainGate::default();
         let handling = Handling {
             adapt: serve.adapt,
             observer,
@@ -362,7 +360,8 @@ impl Registering {
             flight: flight.clone(),
             unsent: unsent.clone(),
             upgrades: serve.upgrades.clone(),
-            draining: Draining::new(&stop),
+            draining: Draining::new(&draining),
+            gate: gate.clone(),
             overdue: overdue.clone(),
         };
         let mut router = handling.wrap(serve.router);
@@ -386,6 +385,8 @@ impl Registering {
             probes,
             served,
             drain: serve.drain,
+            draining,
+            gate,
             stop: stop.drop_guard(),
             overdue,
             task,
@@ -472,6 +473,9 @@ struct Server {
     probes: Probes,
     served: Arc<ServedLog>,
     drain: Drain,
+    /// Ends the streams that are quiet, and tells the handlers.
+    draining: CancellationToken,
+    gate: DrainGate,
     stop: DropGuard,
     /// Ends the streams that are still busy.
     overdue: CancellationToken,
@@ -492,12 +496,12 @@ impl Server {
     }
 
     /// As [`Self::finish`], but ends the remaining subscriptions shortly before the grace period does.
-    async fn finish_in_time(self) {
+    async fn finish_in_time(self, is_last: impl Future<Output = bool>) {
         let grace = self.drain.grace;
         let patience = grace.saturating_sub(time_to_end_streams(grace));
         let overdue = self.overdue.clone();
 
-        let mut finishing = std::pin::pin!(self.finish());
+        let mut finishing = std::pin::pin!(self.finish(is_last));
         if tokio::time::timeout(patience, &mut finishing)
             .await
             .is_err()
@@ -508,8 +512,13 @@ impl Server {
     }
 
     /// Stops accepting, and returns when the last response has been sent. A silent connection does
-    /// not delay that.
-    async fn finish(self) {
+    /// not delay that. The last instance of a service accepts for as long as it has to wait anyway.
+    async fn finish(self, is_last: impl Future<Output = bool>) {
+        let began = tokio::time::Instant::now();
+        if is_last.await {
+            self.serve_on(self.drain.grace.saturating_sub(began.elapsed()))
+                .await;
+        }
         drop(self.stop);
 
         // The server's task ends only with its last connection, which a client may keep open.
@@ -536,6 +545,27 @@ impl Server {
         // The application may count other work too: see `Serving::in_flight`.
         self.in_flight.idle().await;
         self.upgrades.closed_or_quiet().await;
+    }
+
+    async fn serve_on(&self, time: Duration) {
+        self.draining.cancel();
+
+        let has_busy_upgrades = AtomicBool::new(true);
+        let watching_upgrades = async {
+            self.upgrades.closed_or_quiet().await;
+            has_busy_upgrades.store(false, Relaxed);
+            std::future::pending().await
+        };
+        let in_flight = || {
+            let requests = self.in_flight.count();
+            let has_other_work = !self.unsent.is_empty() || has_busy_upgrades.load(Relaxed);
+            requests.max(usize::from(has_other_work))
+        };
+
+        tokio::select! {
+            () = self.gate.serve_on(time, in_flight) => {}
+            () = watching_upgrades => {}
+        }
     }
 }
 
@@ -578,7 +608,8 @@ impl Serving {
         server.probes.flight.leave();
         let drain = server.drain;
         let upgrades = server.upgrades.clone();
-        let drained = registered.drain_with(drain, server.finish_in_time()).await;
+        let finishing = server.finish_in_time(registered.is_last());
+        let drained = registered.drain_with(drain, finishing).await;
         with_upgrades(drained, &upgrades)
     }
 }

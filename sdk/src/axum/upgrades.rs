@@ -26,8 +26,8 @@ pub(super) struct Upgrades(Arc<Shared>);
 struct Shared {
     /// By the address of their clients.
     open: watch::Sender<HashSet<SocketAddr>>,
-    /// Whether any connection has carried data since the drain last looked.
-    has_moved: AtomicBool,
+    /// Whether the drain waits for one of them to carry data.
+    is_watched: AtomicBool,
 }
 
 impl Upgrades {
@@ -49,9 +49,9 @@ impl Upgrades {
     pub(super) async fn closed_or_quiet(&self) {
         let mut open = self.0.open.subscribe();
         loop {
-            self.0.has_moved.store(false, Relaxed);
+            self.0.is_watched.store(true, Relaxed);
             let closed = tokio::time::timeout(QUIET_AFTER, open.wait_for(HashSet::is_empty));
-            if closed.await.is_ok() || !self.0.has_moved.load(Relaxed) {
+            if closed.await.is_ok() || self.0.is_watched.load(Relaxed) {
                 return;
             }
         }
@@ -101,10 +101,10 @@ impl<L: Listener<Addr = SocketAddr>> Listener for FollowedListener<L> {
 impl<S> Followed<S> {
     #[inline]
     fn note_progress<T>(&self, polled: Poll<T>) -> Poll<T> {
-        // All threads share the flag, so it is written only when it changes.
-        let has_moved = &self.upgrades.0.has_moved;
-        if polled.is_ready() && !has_moved.load(Relaxed) {
-            has_moved.store(true, Relaxed);
+        // All threads share the list, so it is read only in a drain.
+        let Shared { open, is_watched } = &*self.upgrades.0;
+        if polled.is_ready() && is_watched.load(Relaxed) && open.borrow().contains(&self.client) {
+            is_watched.store(false, Relaxed);
         }
         polled
     }

@@ -5,16 +5,30 @@
 //! called again, or when that has become unlikely. A crash, a failing check, maintenance and a
 //! plain deregistration begin none, and so a crash loop does not either.
 
+use std::sync::Arc;
+
 use callboard_proto::condition::Phase;
 
 use super::settings::BalancerSettings;
-use crate::endpoint::Health;
-use crate::snapshot::Snapshot;
+use crate::endpoint::{Endpoint, Health};
+use crate::snapshot::{Member, Snapshot};
 
 /// How long a restart can last. The drain alone may take 30 s.
 const RESTART_MAX_MS: u64 = 60_000;
 /// How long it can last while no instance drains or starts. After that, it was a stop.
 const RESTART_GAP_MAX_MS: u64 = 10_000;
+/// How long an instance drains by default if nothing holds it up, with a second to spare. Also how
+/// long it is left alone after a refusal.
+const PLAIN_DRAIN_MS: u64 = 3_000;
+
+/// The last instance of a service, while it drains.
+pub(crate) struct DrainingInstance {
+    pub(crate) member: Arc<Member>,
+    /// Whether the drain lasts longer than usual. It may be waiting for a call.
+    pub(crate) is_held_up: bool,
+    /// Whether it has lately refused a call.
+    pub(crate) has_refused: bool,
+}
 
 /// Whether a balancer has an instance to call, or expects one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,6 +40,8 @@ pub(super) enum Outlook {
         began_ms: u64,
         /// Since when no instance has been draining or starting.
         gap_since_ms: Option<u64>,
+        /// When the draining instance last refused a call.
+        refused_ms: Option<u64>,
     },
     Down,
 }
@@ -46,30 +62,26 @@ impl Outlook {
         let mut endpoints = snapshot.members().iter().map(|member| member.endpoint());
         match self {
             Self::Serving => {
-                let filter = settings.only.as_ref();
-                let drains = endpoints.any(|endpoint| {
-                    endpoint.phase == Phase::Draining
-                        && filter.is_none_or(|filter| {
-                            filter.meets(&endpoint.clone().with_health(Health::Passing))
-                        })
-                });
-                if !drains {
+                if !endpoints.any(|endpoint| drains(endpoint, settings)) {
                     return Self::Down;
                 }
                 Self::Restarting {
                     began_ms: now_ms,
                     gap_since_ms: None,
+                    refused_ms: None,
                 }
             }
             // The filter does not apply, because a new process may get its tag only once it runs.
             Self::Restarting {
                 began_ms,
                 gap_since_ms,
+                refused_ms,
             } if self.is_restarting(now_ms) => {
                 let is_under_way = endpoints.any(|endpoint| endpoint.phase != Phase::Running);
                 Self::Restarting {
                     began_ms,
                     gap_since_ms: (!is_under_way).then(|| gap_since_ms.unwrap_or(now_ms)),
+                    refused_ms,
                 }
             }
             Self::Restarting { .. } | Self::Down => Self::Down,
@@ -80,6 +92,7 @@ impl Outlook {
         let Self::Restarting {
             began_ms,
             gap_since_ms,
+            ..
         } = self
         else {
             return false;
@@ -87,17 +100,58 @@ impl Outlook {
         now_ms < began_ms + RESTART_MAX_MS
             && gap_since_ms.is_none_or(|since_ms| now_ms < since_ms + RESTART_GAP_MAX_MS)
     }
+
+    /// Returns the instance that drains, or any one of several.
+    pub(super) fn draining(
+        self,
+        snapshot: &Snapshot,
+        settings: &BalancerSettings,
+    ) -> Option<DrainingInstance> {
+        let Self::Restarting {
+            began_ms,
+            refused_ms,
+            ..
+        } = self
+        else {
+            return None;
+        };
+
+        let members = snapshot.members().iter();
+        let callable = members.filter(|member| {
+            let endpoint = member.endpoint();
+            drains(endpoint, settings) && !endpoint.is_in_maintenance && endpoint.weight() > 0
+        });
+        let member = Arc::clone(fastrand::choice(callable.collect::<Vec<_>>())?);
+
+        let now_ms = snapshot.ejections().clock().exact();
+        Some(DrainingInstance {
+            member,
+            is_held_up: now_ms >= began_ms + PLAIN_DRAIN_MS,
+            has_refused: refused_ms.is_some_and(|at_ms| now_ms < at_ms + PLAIN_DRAIN_MS),
+        })
+    }
+
+    pub(super) fn note_refusal(&mut self, now_ms: u64) {
+        if let Self::Restarting { refused_ms, .. } = self {
+            *refused_ms = Some(now_ms);
+        }
+    }
+}
+
+/// Returns whether an endpoint drains, and would otherwise be selected.
+fn drains(endpoint: &Endpoint, settings: &BalancerSettings) -> bool {
+    let filter = settings.only.as_ref();
+    endpoint.phase == Phase::Draining
+        && filter.is_none_or(|filter| filter.meets(&endpoint.clone().with_health(Health::Passing)))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use super::super::tests::{row, snapshot};
     use super::super::{Balancer, EndpointFilter};
     use super::*;
-    use crate::endpoint::Endpoint;
 
     fn critical(endpoint: Endpoint, phase: Phase) -> Endpoint {
         let mut endpoint = endpoint.with_health(Health::Critical);

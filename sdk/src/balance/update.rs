@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::balancer::{Balancer, Current, Newest, Shared};
 use super::candidates::candidates;
 use super::localities::Localities;
+use super::restart::DrainingInstance;
 use super::subset::Ordinal;
 use crate::endpoint::Endpoint;
 use crate::snapshot::Snapshot;
@@ -26,6 +27,19 @@ impl Balancer {
     /// Returns whether another instance has taken the role for which it has chosen an endpoint.
     pub(crate) fn is_replaced(&self, endpoint: &Endpoint) -> bool {
         self.shared.role.lock().is_replaced(endpoint)
+    }
+
+    /// Returns its last instance, if that still drains.
+    pub(crate) fn draining_instance(&self) -> Option<DrainingInstance> {
+        let newest = self.shared.newest.lock().clone();
+        newest.outlook.draining(&newest.snapshot, self.settings())
+    }
+
+    /// Notes that this instance has refused a call.
+    pub(crate) fn note_refusal_in_drain(&self) {
+        let mut newest = self.shared.newest.lock();
+        let now_ms = newest.snapshot.ejections().clock().exact();
+        newest.outlook.note_refusal(now_ms);
     }
 
     /// Counts a call that waits for the restart, until the result is dropped.

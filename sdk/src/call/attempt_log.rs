@@ -7,6 +7,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use callboard_proto::condition::Phase;
 use http::{HeaderMap, HeaderValue, Method};
 use tokio::time::Instant;
 use tracing::Instrument as _;
@@ -16,7 +17,7 @@ use super::deadline::Deadline;
 use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::reported;
-use super::restart_wait::{WaitError, until_restarted};
+use super::restart_wait::{Next, Refused, WaitError, until_callable};
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::{PickGuard, PickRequest};
@@ -64,6 +65,8 @@ pub(crate) struct AttemptLog<'a> {
     met_mesh: bool,
     /// The result of its wait for a restart.
     waited: Option<Result<(), WaitError>>,
+    /// Set while its attempt goes to an instance that drains.
+    in_drain: Option<Refused>,
 }
 
 /// An attempt that has begun.
@@ -134,6 +137,7 @@ impl<'a> AttemptLog<'a> {
             budget_spent: false,
             met_mesh: false,
             waited: None,
+            in_drain: None,
         };
 
         if plan.limits.deadline.is_some_and(Deadline::has_passed) {
@@ -243,22 +247,61 @@ impl<'a> AttemptLog<'a> {
 // Choosing the endpoint of the next attempt.
 impl<'a> AttemptLog<'a> {
     /// Picks the endpoint of the first attempt. If the last one restarts, waits for it.
-    pub(crate) async fn first_pick(&mut self) -> Option<Box<PickGuard>> {
+    pub(crate) async fn first_pick(&mut self, refused: Refused) -> Option<Box<PickGuard>> {
         let picked = self.pick();
         if picked.is_some() || !self.failed.is_empty() {
             return picked;
         }
         // Boxed, to keep the future of other calls small.
-        Box::pin(self.pick_after_restart()).await
+        Box::pin(self.pick_in_restart(refused)).await
     }
 
     #[cold]
-    async fn pick_after_restart(&mut self) -> Option<Box<PickGuard>> {
-        if self.target.balancer.is_restarting() {
-            self.waited = Some(until_restarted(self.target.balancer, &self.plan.limits).await);
+    async fn pick_in_restart(&mut self, refused: Refused) -> Option<Box<PickGuard>> {
+        let balancer = self.target.balancer;
+        if self.plan.waits_for_restart() && balancer.is_restarting() {
+            let next = until_callable(balancer, &self.plan.limits, refused).await;
+            self.waited = Some(next.as_ref().map(drop).map_err(|error| *error));
+
+            if let Ok(Next::Draining(member)) = next {
+                self.in_drain = Some(refused);
+                return self.pick_draining(member);
+            }
         }
         // A restart may also have ended since the first pick.
         self.pick()
+    }
+
+    /// Picks the instance that drains, if it has room for the call.
+    fn pick_draining(&mut self, member: Arc<Member>) -> Option<Box<PickGuard>> {
+        let mut picked = self.target.balancer.hold(member);
+        let Err(cause) = self.check_limits(&mut picked, &self.plan.pick_request) else {
+            return Some(Box::new(picked));
+        };
+
+        let attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause);
+        self.record(picked.key(), attempt);
+        picked.release();
+        None
+    }
+
+    /// Returns whether the failed attempt went to an instance that drains, and delivered nothing.
+    #[inline]
+    pub(crate) fn is_refused_in_drain(&self) -> bool {
+        self.in_drain.is_some() && !self.was_delivered
+    }
+
+    /// Lets such a call begin anew. It has only come too late, which costs it no attempt.
+    #[cold]
+    pub(crate) async fn pick_after_refusal(&mut self) -> Option<Box<PickGuard>> {
+        let refused = self.in_drain.take()?;
+        self.target.balancer.note_refusal_in_drain();
+
+        self.skipped = self.begun;
+        self.start_new_round();
+        self.failed.clear();
+        self.reason = Reason::NoEndpoint;
+        self.pick_in_restart(refused).await
     }
 
     /// Picks an endpoint that was not tried yet, and has room for the call.
@@ -436,6 +479,9 @@ impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: Box<PickGuard>) -> OpenAttempt {
         self.supersede();
+        if picked.endpoint().phase != Phase::Draining {
+            self.in_drain = None;
+        }
         picked.begin_call(self.plan.record);
         if self.begun > 0 || self.waited.is_some() {
             let earlier_us = self.plan.begun.elapsed().as_micros();
@@ -488,7 +534,9 @@ impl<'a> AttemptLog<'a> {
                     // The intentions are the same at every instance.
                     let is_denied = Rejection::of(&*cause) == Some(Rejection::Denied);
                     self.fail(attempt, outcome, Reason::Connect, cause);
-                    if self.plan.retry.on_connect && !is_denied {
+                    if self.is_refused_in_drain() && !is_denied {
+                        next = Box::pin(self.pick_after_refusal()).await;
+                    } else if self.plan.retry.on_connect && !is_denied {
                         next = self.pick_again();
                     }
                 }

@@ -182,6 +182,15 @@ pub(super) fn route_hash(route: &CallRoute, head: &Parts) -> u64 {
     hash
 }
 
+/// Returns that hash for a request that a server has received.
+#[must_use]
+pub fn served_route_hash<B>(request: &http::Request<B>) -> u64 {
+    let (mut head, ()) = http::Request::new(()).into_parts();
+    head.uri = request.uri().clone();
+    let route = route_of(request.method(), request.uri(), request.headers());
+    route_hash(&route, &head)
+}
+
 /// Returns whether a response is one of gRPC whose status comes in the trailers.
 #[inline]
 #[must_use]

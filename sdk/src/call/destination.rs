@@ -12,6 +12,7 @@ use super::stats::CallStats;
 use super::targets::Targets;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
+use crate::endpoint::Endpoint;
 use crate::error::{Error, chain};
 use crate::net::{Dialer, Ping};
 use crate::retry::RetryBudget;
@@ -34,6 +35,8 @@ pub(crate) trait CallSource: Send + Sync {
     fn marks_requests(&self) -> Arc<AtomicBool>;
     /// Returns how silent HTTP/2 connections are checked.
     fn ping(&self) -> Ping;
+    /// Returns whether an endpoint is an instance that the client has registered.
+    fn has_registered(&self, endpoint: &Endpoint) -> bool;
 }
 
 /// The state that the calls to one service share. The balancer keeps its client alive.

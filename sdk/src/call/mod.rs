@@ -49,7 +49,7 @@ mod reported;
 pub(crate) mod resolved_rules;
 mod response_body;
 mod response_end;
-mod restart_wait;
+pub(crate) mod restart_wait;
 mod retry_loop;
 mod rules_file;
 mod rules_watch;

@@ -313,6 +313,11 @@ impl<'a> CallPlan<'a> {
         picked.endpoint().mesh_service.is_some() || self.settings.pool.dialer.is_mesh()
     }
 
+    /// Returns whether the call waits while the last instance restarts.
+    pub(super) fn waits_for_restart(&self) -> bool {
+        self.settings.wait_for_restart
+    }
+
     /// Returns whether a request that a server did not deliver goes to another endpoint.
     pub(super) fn retries_undelivered(&self) -> bool {
         self.retry.on_connect && self.retry.attempts() > 1

@@ -30,6 +30,7 @@ use super::limiter::Permit;
 use super::normalize_request::{BoxedRequest, buffer_body, clone_request};
 use super::plan::CallPlan;
 use super::response_body::CallBody;
+use super::restart_wait::Refused;
 use super::server_watch::{Carried, ServerWatch};
 use super::stream_watch::StreamWatch;
 use super::transport::Transport;
@@ -80,7 +81,7 @@ impl<T> RetryLoop<'_, T> {
         // What that response's headers said about whether and when to retry.
         let mut advice = Advice::default();
 
-        let mut next_endpoint = self.log.first_pick().await;
+        let mut next_endpoint = self.log.first_pick(self.if_refused(&request)).await;
         while let Some(picked) = next_endpoint {
             let result = self.attempt(picked, request).await;
 
@@ -108,12 +109,30 @@ impl<T> RetryLoop<'_, T> {
                     continue;
                 }
             };
-            next_endpoint = self.pick_for_retry(&advice).await;
+            next_endpoint = if self.log.is_refused_in_drain() {
+                fallback = None;
+                Box::pin(self.log.pick_after_refusal()).await
+            } else {
+                self.pick_for_retry(&advice).await
+            };
         }
 
         match fallback {
             Some(response) => Ok(self.respond(response)),
             None => Err(self.log.take_error()),
+        }
+    }
+
+    /// Returns what becomes of the request if an instance refuses it at the end of its drain.
+    fn if_refused<B: RequestBody>(&self, request: &BoxedRequest<B>) -> Refused {
+        let length = request.body().size_hint().upper();
+        let is_kept = length.is_some_and(|length| length <= self.plan.retry.body_max as u64);
+        if !self.plan.retry.on_connect {
+            Refused::Lost
+        } else if is_kept && self.plan.retries_undelivered() {
+            Refused::Resent
+        } else {
+            Refused::MayBeLost
         }
     }
 

@@ -35,6 +35,9 @@ pub struct HttpSettings {
     /// Whether an endpoint gets no more calls than it can serve, once calls are lost in its queue;
     /// on by default. Further calls go elsewhere, or fail with [`super::Reason::Overloaded`].
     pub overload_limit: bool,
+    /// Whether a call waits while the last instance of its service restarts; on by default.
+    /// Otherwise it fails at once, from the start of the drain.
+    pub wait_for_restart: bool,
     /// The limits of each endpoint.
     pub breaker: BreakerSettings,
     /// How responses are classified as successes and failures.
@@ -77,6 +80,7 @@ impl Default for HttpSettings {
             hedge: None,
             limit: None,
             overload_limit: true,
+            wait_for_restart: true,
             breaker: BreakerSettings::default(),
             judge: ResponseClassifier::default(),
         }

@@ -21,6 +21,7 @@ use super::end_signal::{EndSignal, Half};
 use super::mesh_access::{NeedsMutualTls, PlaintextCall};
 use super::plan::{CallPlan, CallTarget, Subject};
 use super::resolved_rules::TargetView;
+use super::restart_wait::Refused;
 use super::server_watch::REMOVED_GRACE;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
@@ -41,6 +42,8 @@ pub struct ConnectSettings {
     pub attempts_max: usize,
     /// How connections are opened.
     pub dialer: Dialer,
+    /// See [`HttpSettings::wait_for_restart`].
+    pub wait_for_restart: bool,
 }
 
 impl Default for ConnectSettings {
@@ -49,6 +52,7 @@ impl Default for ConnectSettings {
             timeout: Duration::from_secs(1),
             attempts_max: 3,
             dialer: Dialer::Tcp,
+            wait_for_restart: true,
         }
     }
 }
@@ -72,6 +76,13 @@ impl ConnectSettings {
     #[must_use]
     pub fn dialer(mut self, dialer: Dialer) -> Self {
         self.dialer = dialer;
+        self
+    }
+
+    /// Sets [`wait_for_restart`](field@Self::wait_for_restart).
+    #[must_use]
+    pub fn wait_for_restart(mut self, wait_for_restart: bool) -> Self {
+        self.wait_for_restart = wait_for_restart;
         self
     }
 }
@@ -111,6 +122,7 @@ impl Connector {
         let mut calls = HttpSettings::without_timeout(settings.attempts_max);
         calls.pool.connect_timeout = settings.timeout;
         calls.pool.dialer = settings.dialer;
+        calls.wait_for_restart = settings.wait_for_restart;
         Self::to(
             Destination::dialed_by(&calls.pool.dialer, balancer, budget),
             calls,
@@ -208,7 +220,7 @@ impl Connector {
         );
 
         let mut log = AttemptLog::new(&plan)?.for_connection();
-        let first_endpoint = log.first_pick().await;
+        let first_endpoint = log.first_pick(Refused::Connection).await;
         let ((opened, address), mut attempt) = log
             .connect(first_endpoint, |target, member| {
                 self.attempt(&plan, target, member, &handshake)

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::agent_tls::AgentTls;
 use super::error::{ProbeError, describe_io};
 use super::tls::{Alpn, TlsClients};
+use crate::net::knock;
 
 /// Maximum number of addresses tried for one name.
 const ADDRESSES_MAX: usize = 16;
@@ -27,6 +28,15 @@ pub(crate) struct Network {
     /// The Unix socket that takes the place of every address without TLS.
     #[cfg(unix)]
     pub(crate) socket: Option<Arc<std::path::Path>>,
+}
+
+impl Network {
+    fn has_unix_socket(&self) -> bool {
+        #[cfg(unix)]
+        return self.socket.is_some();
+        #[cfg(not(unix))]
+        false
+    }
 }
 
 /// An open connection, with or without TLS.
@@ -69,7 +79,11 @@ pub(crate) async fn resolve(
 
 /// Connects to the first reachable address of `host:port`. Each address gets its share of the
 /// remaining time, so that one that drops packets does not hide another that would respond.
-pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStream, ProbeError> {
+async fn connect<T, F: Future<Output = std::io::Result<T>>>(
+    address: &str,
+    deadline: Instant,
+    attempt: fn(SocketAddr) -> F,
+) -> Result<T, ProbeError> {
     let addresses = resolve(address, deadline).await?;
 
     let mut failures = Vec::new();
@@ -78,7 +92,7 @@ pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStrea
         let untried = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
         let attempt_deadline = now + deadline.saturating_duration_since(now) / untried;
 
-        let error = match timeout_at(attempt_deadline, TcpStream::connect(to)).await {
+        let error = match timeout_at(attempt_deadline, attempt(to)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => ProbeError::of_connect(&error),
             Err(_elapsed) => ProbeError::timed_out("timed out"),
@@ -86,6 +100,19 @@ pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStrea
         failures.push(error.during(format_args!("connecting to {to}")));
     }
     Err(ProbeError::of_all(&failures))
+}
+
+/// Checks that a connection without TLS could be opened.
+pub(crate) async fn try_port(
+    network: &Network,
+    address: &str,
+    deadline: Instant,
+) -> Result<(), ProbeError> {
+    if network.has_unix_socket() {
+        let opened = open(network, address, None, Alpn::Any, deadline).await;
+        return opened.map(drop);
+    }
+    connect(address, deadline, knock).await
 }
 
 /// Opens the connection for one run of a health check: TCP to `address` (`host:port`), with a TLS
@@ -112,7 +139,7 @@ pub(crate) async fn open(
         return Ok(Box::new(stream));
     }
 
-    let stream = connect(address, deadline).await?;
+    let stream = connect(address, deadline, TcpStream::connect).await?;
     // A probe is one small request; delaying it would increase the measured latency. The probe
     // also works if the option cannot be set.
     let _ = stream.set_nodelay(true);
@@ -171,11 +198,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let deadline = Instant::now() + Duration::from_secs(10);
-        connect(&format!("localhost:{port}"), deadline)
+        connect(&format!("localhost:{port}"), deadline, knock)
             .await
             .unwrap();
         drop(listener);
-        let Err(ProbeError { text, .. }) = connect(&format!("127.0.0.1:{port}"), deadline).await
+        let Err(ProbeError { text, .. }) =
+            connect(&format!("127.0.0.1:{port}"), deadline, knock).await
         else {
             panic!("no process listens")
         };
@@ -183,7 +211,7 @@ mod tests {
             text,
             format!("connecting to 127.0.0.1:{port}: connection refused")
         );
-        let Err(ProbeError { text, .. }) = connect("no-port-here", deadline).await else {
+        let Err(ProbeError { text, .. }) = connect("no-port-here", deadline, knock).await else {
             panic!("there is no port")
         };
         assert!(text.starts_with("no-port-here has no port"), "{text}");

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use super::handle::Client;
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{CallSource, CallStats, MeshAccess, PlaintextCall, ServiceRules};
+use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::net::Ping;
 use crate::watch::Listing;
@@ -117,6 +118,10 @@ impl CallSource for ClientCallSource {
         });
 
         MeshAccess::Follow(Arc::clone(&base.identity))
+    }
+
+    fn has_registered(&self, endpoint: &Endpoint) -> bool {
+        self.client.started.marks.has(endpoint)
     }
 
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {

@@ -53,6 +53,8 @@ pub(super) struct Started {
     /// Ends the task that obtains the certificate for calls into the mesh.
     #[cfg(feature = "tls")]
     pub(super) certificate: OnceLock<DropGuard>,
+    /// Recognizes the instances that this client has registered.
+    pub(super) marks: crate::registration::OwnMarks,
     /// The services for which a rate limiter was made, by their lower-case names.
     pub(super) rate_limited: Mutex<HashSet<String>>,
     /// The rules that calls follow, by watch and settings.

@@ -61,6 +61,7 @@ impl Client {
 
         let context = RegistrationContext {
             api: Arc::clone(heartbeats.map_or(self.api(), |thread| &thread.api)),
+            reader: Arc::clone(self.api()),
             backoff: config.backoff,
             audit_every: config.audit_every,
             tasks: registry.tasks().on_current_runtime(),
@@ -76,7 +77,9 @@ impl Client {
             // longer silence it is not trusted.
             silence_max: self.api().blocking_timeout(config.wait),
         };
-        crate::registration::register(context, service).await
+        let registered = crate::registration::register(context, service).await?;
+        self.started.marks.add(registered.mark());
+        Ok(registered)
     }
 
     /// Returns a share of the presence, which the first share opens; none if the registry is not

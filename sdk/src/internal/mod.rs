@@ -39,7 +39,7 @@ pub mod balance {
 
 /// The parts of a call that a proxy puts together itself.
 pub mod call {
-    pub use crate::call::classify::{awaits_grpc_status, counted_status};
+    pub use crate::call::classify::{awaits_grpc_status, counted_status, served_route_hash};
     pub use crate::call::declared_protocol::{Declared, DeclaredProtocol};
     pub use crate::call::limiter::Limiter;
     pub use crate::call::resolved_rules::{ResolvedRules, WatchService};
@@ -95,9 +95,10 @@ pub mod net {
     #[cfg(feature = "tls")]
     pub use crate::net::crypto_provider;
     pub use crate::net::{
-        Bounds, Chunk, ConnectError, FileVersion, KEEPALIVE_IDLE, Pool, PooledConnection,
-        ReplayBody, SendError, Stream, UpgradedStream, UploadStalled, discard, find_header,
-        has_header, is_grpc, poll_write_joined, remove_header,
+        Bounds, CONNECTION_WINDOW, Chunk, ConnectError, FileVersion, Http2Io, KEEPALIVE_IDLE, Pool,
+        PooledConnection, REQUEST_WINDOW, ReplayBody, SendError, Stream, UpgradedStream,
+        UploadStalled, discard, find_header, has_header, is_grpc, knock, poll_write_joined,
+        remove_header,
     };
 }
 
@@ -106,8 +107,9 @@ pub mod rate_limit {
     pub use crate::route::limits::{has_limits, validate};
 }
 
-/// The results of checks, and the end of streams in a drain.
+/// The results of checks, and the steps of a drain.
 pub mod registration {
+    pub use crate::registration::drain_gate::{DrainGate, IN_TRANSIT, Newcomer};
     pub use crate::registration::finding::Finding;
     pub use crate::registration::quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};
 }

@@ -1,6 +1,7 @@
 //! The internal methods of the types that register, check and serve an instance. Each calls the
 //! method of the same name.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 #[cfg(feature = "check")]
@@ -29,11 +30,18 @@ impl ServiceExt for Service {
 pub trait RegisteredExt {
     /// Has the drain say that it follows a crash.
     fn note_crash(&self);
+
+    /// Asks whether the callers of this draining instance have no other, when it is first polled.
+    fn is_last(&self) -> Pin<Box<dyn Future<Output = bool> + Send>>;
 }
 
 impl RegisteredExt for Registered {
     fn note_crash(&self) {
         self.note_crash();
+    }
+
+    fn is_last(&self) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+        Box::pin(self.is_last())
     }
 }
 

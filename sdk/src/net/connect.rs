@@ -13,20 +13,19 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 
 use super::dialer::{Dialer, HTTP_SILENCE_MAX, Stream};
-use super::ping_complaint::Observed;
+use super::http2_io::{Http2Io, Notice};
 use super::pool_settings::Ping;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
-use super::shared_connections::{STREAMS_MAX, Usage};
+use super::shared_connections::Usage;
 use super::tasks;
+use super::windows::{CONNECTION_WINDOW, Path};
 use crate::error::Cause;
 
 /// How much of an HTTP/1.1 response is read ahead, and the maximum size of its head.
 const READ_BUFFER: usize = 128 * 1024;
 /// The maximum number of headers of an HTTP/1.1 response.
 const HEADER_LINES_MAX: usize = 1024;
-/// How much of a response an HTTP/2 server may send before it is read.
-const STREAM_WINDOW: u32 = 256 * 1024;
 /// How much of a request body is buffered for an HTTP/2 server that does not read it.
 const SEND_BUFFER: usize = 128 * 1024;
 /// The maximum size of the headers of an HTTP/2 response, as RFC 9113 section 6.5.2 counts it.
@@ -149,14 +148,15 @@ pub(super) async fn http1<B: RequestBody>(
     Ok(sender)
 }
 
-/// Starts HTTP/2 with prior knowledge on an open stream, and returns the handle that sends
-/// requests.
+/// Starts HTTP/2 with prior knowledge on a stream that has taken `dialing` to open, and returns the
+/// handle that sends requests.
 ///
 /// A task drives the connection until it ends. It copies the server's limit on concurrent streams
 /// to `usage`, where the pool reads it. It also holds `count`, which counts the connection against
 /// the pool's limits.
 pub(super) async fn http2<B: RequestBody>(
-    stream: Stream,
+    mut stream: Stream,
+    dialing: Duration,
     authority: &str,
     count: ConnectionCount,
     usage: Arc<Usage>,
@@ -167,22 +167,30 @@ pub(super) async fn http2<B: RequestBody>(
         tracing::debug!(authority, %error, "no TCP keepalive; only pings detect a dead host");
     }
 
+    let measured = Path::measure(&mut stream, dialing).await;
+    let path = measured.map_err(|error| ConnectError::Handshake {
+        authority: authority.to_owned(),
+        source: error.into(),
+    })?;
+
     let ping = *pool_ping.lock();
-    let stream = Observed::new(stream, {
+    let stream = Http2Io::client(stream, path.is_preface_sent, {
         let usage = Arc::clone(&usage);
         let pool_ping = Arc::clone(pool_ping);
-        move || {
-            usage.note_ping_complaint();
-            pool_ping.lock().back_off(ping.interval);
+        move |notice| match notice {
+            Notice::PingComplaint => {
+                usage.note_ping_complaint();
+                pool_ping.lock().back_off(ping.interval);
+            }
+            Notice::WindowFull => usage.note_full_window(),
+            Notice::WindowOpen => usage.note_open_window(),
         }
     });
 
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        // Use fixed flow-control windows, because adaptive ones cost a ping per round trip. The
-        // connection's window covers all streams, so an unread response cannot block the others.
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX)
+        .initial_stream_window_size(path.response_window())
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .initial_max_send_streams(LIMIT_UNSTATED)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(HEADERS_MAX)

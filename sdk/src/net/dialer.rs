@@ -16,6 +16,7 @@ use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
 use super::address::UNIX;
+use super::knock::{knock, knock_by_name};
 use super::small_write::poll_write_joined;
 #[cfg(feature = "tls")]
 use super::tls::{Tls, has_mesh_peer};
@@ -104,17 +105,23 @@ impl Dialer {
         }
     }
 
-    /// Returns whether a connection is accepted in time. The connection is closed immediately.
+    /// Returns whether a connection could be opened in time.
     pub(crate) async fn accepts(
         &self,
         authority: &str,
         socket: Option<SocketAddr>,
         timeout: Duration,
     ) -> bool {
-        matches!(
-            tokio::time::timeout(timeout, self.dial(authority, socket)).await,
-            Ok(Ok(_))
-        )
+        let trying = async {
+            match (self, socket) {
+                (Dialer::Tcp, Some(socket)) => knock(socket).await,
+                (Dialer::Tcp, None) if !authority.starts_with(UNIX) => {
+                    knock_by_name(authority).await
+                }
+                _ => self.dial(authority, socket).await.map(drop),
+            }
+        };
+        matches!(tokio::time::timeout(timeout, trying).await, Ok(Ok(())))
     }
 
     /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects the

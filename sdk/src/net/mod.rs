@@ -13,10 +13,12 @@ mod crypto;
 mod dialer;
 mod discard_body;
 mod file_version;
+mod frames;
 mod header_scan;
+mod http2_io;
 mod hyper_error;
 mod idle_connections;
-mod ping_complaint;
+mod knock;
 mod pool;
 mod pool_settings;
 mod pooled_connection;
@@ -25,6 +27,7 @@ mod request_body;
 mod resolver;
 mod runtime_thread;
 mod shared_connections;
+mod small_frames;
 mod small_write;
 mod tasks;
 #[cfg(feature = "tls")]
@@ -40,6 +43,7 @@ mod upload;
 mod verifier;
 #[cfg(feature = "web")]
 mod web_client;
+mod windows;
 
 pub use address::Address;
 pub use bounded_file::{read_bounded, read_token};
@@ -56,7 +60,10 @@ pub use discard_body::discard;
 pub use file_version::FileVersion;
 pub(crate) use header_scan::{GRPC_STATUS, is_subscription};
 pub use header_scan::{find_header, has_header, is_grpc, remove_header};
+pub use http2_io::Http2Io;
 pub(crate) use hyper_error::hyper_error;
+pub use knock::knock;
+pub(crate) use knock::knock_by_name;
 pub(crate) use pool::Peer;
 pub use pool::Pool;
 pub(crate) use pool_settings::Ping;
@@ -83,3 +90,4 @@ pub use upload::UploadStalled;
 pub(crate) use verifier::Verifier;
 #[cfg(feature = "web")]
 pub use web_client::WebClient;
+pub use windows::{CONNECTION_WINDOW, REQUEST_WINDOW};

@@ -200,12 +200,13 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
 
         // One connection is opened at a time, so that a burst of requests does not open one each.
         let _turn = connections.turn().await;
-        let (stream, reservation) = loop {
+        let ((stream, reservation), dialing) = loop {
             connections.until_limit_is_known().await;
             if let Some(leased) = connections.lease() {
                 return Ok(Self::http2(leased, Origin::Reused));
             }
 
+            let began = tokio::time::Instant::now();
             match self.open(key, peer).await {
                 Err(error @ ConnectError::Bound { .. }) if connections.has_usable() => {
                     tokio::select! {
@@ -213,7 +214,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
                         () = &mut patience => return Err(error),
                     }
                 }
-                opened => break opened?,
+                opened => break (opened?, began.elapsed()),
             }
         };
 
@@ -226,6 +227,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         let usage = Usage::new(&connections.room);
         let sender = Box::pin(connect::http2(
             stream,
+            dialing,
             peer.authority,
             count,
             Arc::clone(&usage),

@@ -14,9 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::replay_body::ReplayBody;
 
-/// Streams of one connection. The window of a connection is as large as those of all its streams
-/// together, so that responses that are not read cannot stop the others.
-pub(super) const STREAMS_MAX: u32 = 1_000;
+/// Streams of one connection. Their windows together fit into that of the connection.
+const STREAMS_MAX: u32 = 1_000;
 /// Sweeps without a stream after which a surplus connection is closed.
 const IDLE_SWEEPS: u32 = 4;
 
@@ -27,7 +26,7 @@ pub(super) struct SharedConnections<B> {
     connect_lock: tokio::sync::Mutex<()>,
     /// Each request that holds that lock or waits for it has a clone.
     queued: Arc<()>,
-    /// Notified when a stream of a full connection ends.
+    /// Notified when a full connection gets room.
     pub(super) room: Arc<Notify>,
 }
 
@@ -50,6 +49,9 @@ pub(super) struct Usage {
     max: AtomicUsize,
     /// Whether the server refuses further streams.
     refuses: AtomicBool,
+    /// Whether unread request bodies fill the window of the connection. A further one would wait
+    /// for them.
+    is_window_full: AtomicBool,
     /// Whether the server ends the connection because of its pings.
     has_ping_complaint: AtomicBool,
     /// Cancelled once `max` is set, or the connection has ended.
@@ -66,6 +68,7 @@ impl Usage {
             streams: AtomicU32::new(0),
             max: AtomicUsize::new(1),
             refuses: AtomicBool::new(false),
+            is_window_full: AtomicBool::new(false),
             has_ping_complaint: AtomicBool::new(false),
             has_limit: CancellationToken::new(),
             room: Arc::clone(room),
@@ -82,8 +85,17 @@ impl Usage {
         self.refuses.store(true, Relaxed);
     }
 
+    pub(super) fn note_full_window(&self) {
+        self.is_window_full.store(true, Relaxed);
+    }
+
+    pub(super) fn note_open_window(&self) {
+        self.is_window_full.store(false, Relaxed);
+        self.room.notify_one();
+    }
+
     fn has_room(&self) -> bool {
-        self.has_room_beside(self.streams.load(Relaxed))
+        !self.is_window_full.load(Relaxed) && self.has_room_beside(self.streams.load(Relaxed))
     }
 
     fn has_room_beside(&self, streams: u32) -> bool {

@@ -125,8 +125,8 @@ impl InProcessCheck {
         Self::with_cause(format!("tcp {address}"), interval, move || {
             let address = Arc::clone(&address);
             async move {
-                match tokio::net::TcpStream::connect(&*address).await {
-                    Ok(_stream) => Finding::of_output(CheckStatus::Passing, String::new()),
+                match crate::net::knock_by_name(&address).await {
+                    Ok(()) => Finding::of_output(CheckStatus::Passing, String::new()),
                     Err(error) => {
                         Finding::critical(cause_of_connect_error(&error), error.to_string())
                     }

@@ -6,8 +6,13 @@
 //!
 //! [`OWNER_META`]: callboard_proto::api::agent::OWNER_META
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use callboard_proto::api::agent::OWNER_META;
+use parking_lot::Mutex;
+
+use crate::endpoint::Endpoint;
 
 /// The hexadecimal digits of the time, which comes first. The rest is random.
 const TIME_DIGITS: usize = 14;
@@ -44,6 +49,26 @@ impl Mark {
         {
             self.0.raised.get_or_init(|| text(time_us + 1));
         }
+    }
+}
+
+/// The marks of the registrations that one client has.
+#[derive(Debug, Default)]
+pub(crate) struct OwnMarks(Mutex<Vec<Weak<Values>>>);
+
+impl OwnMarks {
+    pub(crate) fn add(&self, mark: &Mark) {
+        let mut marks = self.0.lock();
+        marks.retain(|mark| mark.strong_count() > 0);
+        marks.push(Arc::downgrade(&mark.0));
+    }
+
+    /// Returns whether an endpoint is one of these registrations.
+    pub(crate) fn has(&self, endpoint: &Endpoint) -> bool {
+        let listed = endpoint.meta().get(OWNER_META).map(String::as_str);
+        let marks = self.0.lock();
+        let mut live = marks.iter().filter_map(Weak::upgrade).map(Mark);
+        live.any(|mark| listed == Some(mark.as_str()))
     }
 }
 

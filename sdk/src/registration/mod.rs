@@ -7,6 +7,7 @@
 //! settles ID and address. [`Registered`] is the guard; [`InFlight`] counts and measures requests.
 
 mod attributes;
+pub(crate) mod drain_gate;
 mod environment;
 pub(crate) mod finding;
 mod grpc_messages;
@@ -42,6 +43,8 @@ pub(crate) use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, RegistrationState};
 
-pub(crate) use mark::Mark;
+#[cfg(feature = "axum")]
+pub(crate) use drain_gate::DrainGate;
+pub(crate) use mark::{Mark, OwnMarks};
 #[cfg(feature = "axum")]
 pub(crate) use quiet_stream::{QUIET_AFTER, QuietStream, time_to_end_streams};

@@ -1,9 +1,10 @@
 //! The ID and the node under which the catalog has the instance of this process, for the summaries
-//! of its served calls.
+//! of its served calls, and whether it is the last of its service, for its drain.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::OWNER_META;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{Consistency, ReadOptions, SLOTS_PARAM, escape};
@@ -20,6 +21,9 @@ use crate::registry::Api;
 /// never shows the instance to a token that may not read its node.
 const QUICK_LOOKUPS: u32 = 3;
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+/// How long a drain waits to learn whether the instance is the last.
+const LAST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The instance of one registration. It may outlive the guard.
 #[derive(Debug)]
@@ -64,6 +68,31 @@ impl OwnInstance {
         self.lookup.lock().node.clone()
     }
 
+    /// Returns whether the catalog shows the drain, and no healthy instance that has all tags of this
+    /// one. Without that evidence, callers are presumed to have another.
+    pub(super) async fn is_last(&self, api: &Api) -> bool {
+        if !self.state.drain_confirmed.is_cancelled() {
+            return false;
+        }
+
+        let reading = rows(api, &self.service, None);
+        let entries = match tokio::time::timeout(LAST_LOOKUP_TIMEOUT, reading).await {
+            Ok(Ok(entries)) => entries,
+            Ok(Err(error)) => {
+                debug!(error = chain(&error), "could not read the other instances");
+                return false;
+            }
+            Err(_elapsed) => return false,
+        };
+
+        let (own, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| {
+            let mark = entry.service.meta.get(OWNER_META);
+            mark.is_some_and(|mark| &**mark == self.mark.as_str())
+        });
+        own.first()
+            .is_some_and(|own| !others.iter().any(|other| can_replace(other, own)))
+    }
+
     /// Returns whether the catalog is to be asked now.
     fn begin_lookup(&self) -> bool {
         // After a failover, the instance is registered again at another node.
@@ -97,6 +126,14 @@ impl OwnInstance {
     }
 }
 
+/// Returns whether callers that choose `own`, perhaps by a tag, can go to `other`.
+fn can_replace(other: &ServiceEntry, own: &ServiceEntry) -> bool {
+    let mut checks = other.checks.iter();
+    let mut tags = own.service.tags.iter();
+    checks.all(|check| check.status != CheckStatus::Critical)
+        && tags.all(|tag| other.service.tags.contains(tag))
+}
+
 /// Reads the rows of the registration with this value of [`OWNER_META`], on all nodes. Its ID would
 /// not do: by default that is the same on every node.
 pub(super) async fn own_rows(
@@ -104,8 +141,17 @@ pub(super) async fn own_rows(
     service: &str,
     mark: &str,
 ) -> Result<Vec<ServiceEntry>, Error> {
+    let filter = format!("Service.Meta[\"{OWNER_META}\"] == \"{mark}\"");
+    rows(api, service, Some(filter)).await
+}
+
+async fn rows(
+    api: &Api,
+    service: &str,
+    filter: Option<String>,
+) -> Result<Vec<ServiceEntry>, Error> {
     let options = ReadOptions {
-        filter: Some(format!("Service.Meta[\"{OWNER_META}\"] == \"{mark}\"")),
+        filter,
         consistency: Consistency::Stale,
         ..ReadOptions::default()
     };

@@ -27,6 +27,8 @@ use crate::retry::Backoff;
 /// The resources that the client passes to every registration.
 pub(crate) struct RegistrationContext<'a> {
     pub(crate) api: Arc<Api>,
+    /// For requests from the application's runtime.
+    pub(crate) reader: Arc<Api>,
     pub(crate) backoff: Backoff,
     pub(crate) audit_every: Duration,
     /// Runs the application's checks on its own runtime.
@@ -134,7 +136,7 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
         let run = watch_runtime(Handle::current(), state.clone(), watchdog);
         thread.spawn_until(&end, run);
     }
-    Registered::new(state, own_row, end)
+    Registered::new(state, own_row, context.reader, end)
 }
 
 async fn run_check(check: InProcessCheck, position: usize, state: Arc<SharedState>) {

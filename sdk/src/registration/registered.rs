@@ -14,6 +14,7 @@ use super::own_row::OwnRow;
 use super::state::{Phase, RegistrationState, SharedState};
 use crate::balance::Owners;
 use crate::error::Error;
+use crate::registry::Api;
 
 /// The longest time that a drain waits for the registry to confirm the critical status.
 const CRITICAL_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -56,14 +57,21 @@ pub struct Drained {
 pub struct Registered {
     state: Arc<SharedState>,
     own_row: OwnRow,
+    api: Arc<Api>,
     end: CancellationToken,
 }
 
 impl Registered {
-    pub(super) fn new(state: Arc<SharedState>, own_row: OwnRow, end: CancellationToken) -> Self {
+    pub(super) fn new(
+        state: Arc<SharedState>,
+        own_row: OwnRow,
+        api: Arc<Api>,
+        end: CancellationToken,
+    ) -> Self {
         Self {
             state,
             own_row,
+            api,
             end,
         }
     }
@@ -94,6 +102,14 @@ impl Registered {
     pub(crate) fn own_instance(&self) -> OwnInstance {
         let OwnRow { service, mark, .. } = &self.own_row;
         OwnInstance::new(Arc::clone(&self.state), service.clone(), mark.clone())
+    }
+
+    /// Asks whether the callers of this draining instance have no other. It outlives the guard, and
+    /// asks when it is first polled.
+    pub(crate) fn is_last(&self) -> impl Future<Output = bool> + Send + use<> {
+        let instance = self.own_instance();
+        let api = Arc::clone(&self.api);
+        async move { Box::pin(instance.is_last(&api)).await }
     }
 
     /// Returns the state of the registration.

@@ -45,6 +45,12 @@ pub(crate) struct Api {
     node_query: String,
 }
 
+impl std::fmt::Debug for Api {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Api").finish_non_exhaustive()
+    }
+}
+
 impl Api {
     pub(crate) fn new(transport: Transport, settings: &ApiSettings) -> Self {
         let node_query = match &settings.node {

@@ -31,3 +31,8 @@ pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Resu
 pub(crate) fn awaiting_sockets() -> Vec<AwaitingSocket> {
     Vec::new()
 }
+
+/// There is no `TCP_QUICKACK`, so a handshake is always completed.
+pub(crate) fn delay_acknowledgements(_socket: &Socket) -> bool {
+    false
+}

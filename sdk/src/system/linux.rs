@@ -81,6 +81,12 @@ fn socket_address(text: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
+/// Makes a socket that is about to connect delay the last packet of its handshake. Returns whether it
+/// will.
+pub(crate) fn delay_acknowledgements(socket: &Socket) -> bool {
+    socket.set_tcp_quickack(false).is_ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

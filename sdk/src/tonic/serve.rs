@@ -13,12 +13,13 @@ use tokio::net::TcpListener;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::transport::Server;
-use tonic::transport::server::TcpConnectInfo;
+use tonic::transport::server::{Connected, TcpConnectInfo};
 use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::axum::{Acceptor, Serve};
 use crate::error::Cause;
+use crate::net::{CONNECTION_WINDOW, Http2Io, REQUEST_WINDOW};
 
 /// Describes a gRPC server that registers, reports its load and drains as one of
 /// [`crate::axum::serve`] does.
@@ -42,6 +43,8 @@ use crate::error::Cause;
 /// ```
 pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
     let server = Server::builder()
+        .initial_stream_window_size(REQUEST_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_max_pending_accept_reset_streams(Some(EARLY_RESETS_MAX))
         .http2_max_local_error_reset_streams(Some(STREAM_ERRORS_MAX));
     serve_with(listener, routes, server)
@@ -51,6 +54,10 @@ pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
 /// with a listener of the application, tonic ignores its TCP options; `TCP_NODELAY` is set.
 /// [`Serve::probes`] over HTTP/1.1 need `accept_http1`. In the mesh, the builder's layers see a
 /// request before the intentions decide about it.
+///
+/// A sidecar sends the calls of many clients on one connection. So that an unread upload of one does
+/// not stop the others, raise the builder's `initial_connection_window_size` as [`serve`] does: to
+/// `i32::MAX`.
 pub fn serve_with<L, S, B>(listener: TcpListener, routes: Routes, server: Server<L>) -> Serve
 where
     L: Layer<Routes, Service = S> + Send + Sync + 'static,
@@ -84,10 +91,19 @@ where
     .declaring("grpc")
 }
 
-fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<L::Io, Infallible>> {
+fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<Http2Io<L::Io>, Infallible>> {
     stream::unfold(listener, |mut listener| async move {
-        Some((Ok(listener.accept().await.0), listener))
+        let (stream, _address) = listener.accept().await;
+        Some((Ok(Http2Io::server(stream)), listener))
     })
+}
+
+impl<S: Connected> Connected for Http2Io<S> {
+    type ConnectInfo = S::ConnectInfo;
+
+    fn connect_info(&self) -> Self::ConnectInfo {
+        self.get_ref().connect_info()
+    }
 }
 
 /// Gives the caller's address to axum handlers among the routes.

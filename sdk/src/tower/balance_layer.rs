@@ -22,6 +22,7 @@ use tracing::Instrument as _;
 
 use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
+use crate::call::restart_wait::Refused;
 use crate::call::{
     AttemptLog, CallPlan, CallTarget, Deadline, Destination, Fault, HttpSettings, OpenAttempt,
     PlaintextCall, Subject, TimeLimits, record_response, with_time_to_resolve,
@@ -388,7 +389,7 @@ where
                 .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
         };
         let mut attempts = AttemptLog::new(plan)?;
-        let mut next_pick = attempts.first_pick().await;
+        let mut next_pick = attempts.first_pick(Refused::Lost).await;
 
         loop {
             // `connect` makes the retries of step 1 itself. Without a pick, it fails the call.
@@ -410,7 +411,7 @@ where
                 Some(Ok(response)) => {
                     match accept_or_retry::<K, _, _>(plan, &mut attempts, attempt, response, copy) {
                         AttemptOutcome::Accept(response) => return Ok(response),
-                        AttemptOutcome::Retry(copy, pick) => (copy, Some(pick)),
+                        AttemptOutcome::Retry(copy, pick) => (copy, pick),
                     }
                 }
                 Some(Err(error)) => {
@@ -437,6 +438,9 @@ where
                     return Err(attempts.take_error().into());
                 }
             };
+            if next_pick.is_none() && attempts.is_refused_in_drain() {
+                next_pick = Box::pin(attempts.pick_after_refusal()).await;
+            }
         }
     }
 }
@@ -449,12 +453,13 @@ where
 enum AttemptOutcome<T, R> {
     /// The caller gets this response, even if it has an error status.
     Accept(T),
-    /// The response is discarded, and this copy of the request goes to the picked endpoint.
-    Retry(R, Box<PickGuard>),
+    /// The response is discarded, and this copy of the request goes to the picked endpoint. Without
+    /// one, it waits for a restart.
+    Retry(R, Option<Box<PickGuard>>),
 }
 
 /// Ends an attempt that got a response. The call is retried if there is a `copy` of the request
-/// and [`pick_for_retry`] returns an endpoint. Either way, the outcome of the response is recorded
+/// and an endpoint for it, now or after a restart. Either way, the outcome of the response is recorded
 /// for the endpoint that sent it.
 fn accept_or_retry<K: Keep<T>, T, R>(
     plan: &CallPlan<'_>,
@@ -473,7 +478,9 @@ fn accept_or_retry<K: Keep<T>, T, R>(
     }
 
     if let Some(copy) = copy
-        && let Some(pick) = pick_for_retry::<K, _>(plan, attempts, &attempt, &mut response)
+        && note_for_retry::<K, _>(plan, attempts, &attempt, &mut response).is_some()
+        && let pick = attempts.pick_again()
+        && (pick.is_some() || attempts.is_refused_in_drain())
     {
         attempt.picked.label.record.is_retried = true;
         match K::undelivered(&response) {
@@ -492,15 +499,14 @@ fn accept_or_retry<K: Keep<T>, T, R>(
     AttemptOutcome::Accept(K::keep(response, *attempt.picked))
 }
 
-/// Picks the endpoint for a retry, if the plan retries this response: one that the server has
-/// marked as undelivered, or one with a retryable status. Returns `None` also if the attempts, the
-/// retry budget or the endpoints are used up.
-fn pick_for_retry<K: Keep<R>, R>(
+/// Records the attempt as failed, if the plan retries this response: one that the server has
+/// marked as undelivered, or one with a retryable status. Returns `None` otherwise.
+fn note_for_retry<K: Keep<R>, R>(
     plan: &CallPlan<'_>,
     attempts: &mut AttemptLog<'_>,
     attempt: &OpenAttempt,
     response: &mut R,
-) -> Option<Box<PickGuard>> {
+) -> Option<()> {
     let (reason, cause) = match K::undelivered(response) {
         // The application has not seen the request, as after a failed connection.
         Some(undelivered) if plan.retry.on_connect => (Reason::Connect, undelivered.to_string()),
@@ -514,5 +520,5 @@ fn pick_for_retry<K: Keep<R>, R>(
     };
 
     attempts.note(attempt, reason, cause.into());
-    attempts.pick_again()
+    Some(())
 }

@@ -41,6 +41,8 @@ pub struct CallConfig {
     pub adaptive_limit: bool,
     /// Whether an instance gets no more requests than it can serve, once some are lost in its queue.
     pub overload_limit: bool,
+    /// Whether calls wait while the last instance restarts.
+    pub wait_for_restart: bool,
     /// Concurrent requests to one instance.
     #[serde(serialize_with = "shown::limit")]
     pub requests_max: u32,
@@ -95,6 +97,7 @@ impl Default for CallConfig {
             hedge: false,
             adaptive_limit: false,
             overload_limit: true,
+            wait_for_restart: true,
             requests_max: u32::MAX,
             connections_max: u32::MAX,
             pending_max: u32::MAX,
@@ -150,6 +153,9 @@ table! {
         /// queue; further ones go elsewhere or are refused. The top-level table also decides for the
         /// inbound port. Default: true.
         overload_limit: Option<bool>,
+        /// Whether requests and new connections wait while the last instance restarts. Otherwise
+        /// they fail at once, from the start of its drain. Default: true.
+        wait_for_restart: Option<bool>,
         /// Concurrent requests to one instance; beyond that others are called. Default: no limit.
         requests_max: Option<u32>,
         /// Connections to one instance. Default: no limit.
@@ -263,6 +269,7 @@ impl CallsLayer {
             hedge: self.hedge.unwrap_or(defaults.hedge),
             adaptive_limit: self.adaptive_limit.unwrap_or(defaults.adaptive_limit),
             overload_limit: self.overload_limit.unwrap_or(defaults.overload_limit),
+            wait_for_restart: self.wait_for_restart.unwrap_or(defaults.wait_for_restart),
             requests_max: self.requests_max.unwrap_or(defaults.requests_max),
             connections_max: self.connections_max.unwrap_or(defaults.connections_max),
             pending_max: self.pending_max.unwrap_or(defaults.pending_max),

@@ -12,6 +12,7 @@ use callboard::internal::Rejection;
 use callboard::internal::balance::Failure as Cause;
 use callboard::internal::call::{ServedCall, awaits_grpc_status};
 use callboard::internal::net::{find_header, is_grpc};
+use callboard::internal::registration::Newcomer;
 use callboard::server::load::Serving;
 use callboard::watch::Member;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -37,6 +38,8 @@ pub(crate) struct Report {
     last_attempt: Mutex<Option<Arc<Member>>>,
     /// On the inbound port: counts the request in the load that is reported to callers.
     load_guard: Option<Serving>,
+    /// On the inbound port: set if the drain of the last instance has let the request in.
+    pub(crate) newcomer: Option<Box<Newcomer>>,
     /// At the edge: counts the request against the limits of its client.
     client_slot: Option<RequestSlot>,
     /// On the inbound port: the request for the traffic summary, unless its caller reports it. In a
@@ -80,6 +83,7 @@ impl Report {
             trace: None,
             last_attempt: Mutex::new(None),
             load_guard: None,
+            newcomer: None,
             client_slot: None,
             served: None,
             status: None,

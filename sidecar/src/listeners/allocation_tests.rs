@@ -176,7 +176,7 @@ async fn start_worker(target: ListenerTarget, config: &Config) -> SocketAddr {
     let capacity = Arc::new(Capacity::new(1));
     let permit = capacity.try_admit().unwrap();
     let log = Arc::new(AccessLog::start(&config.access_log, "front").unwrap());
-    let worker = Worker::new(config, capacity, log);
+    let worker = Worker::new(config, capacity, log, Default::default());
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -11,9 +11,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::internal::net::Http2Io;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::http_settings::{http1_server, http2_server, limit_of};
@@ -31,6 +33,9 @@ use crate::worker::{Client, Worker};
 
 /// How long a connection accepted during the shutdown may take to send its first bytes.
 const FIRST_BYTES_MAX: Duration = Duration::from_millis(500);
+
+/// The socket of an HTTP/2 client. `TokioIo` converts between the traits of hyper and tokio.
+type Http2ClientIo = TokioIo<Http2Io<TokioIo<ClientIo>>>;
 
 /// A new connection.
 pub(super) struct Accepted {
@@ -169,6 +174,7 @@ pub(super) async fn serve(
         ClientProtocol::Http1 | ClientProtocol::Other => serve_http1(io, &client, &target).await,
         ClientProtocol::Http2 => {
             let service = service_fn(|request| request::start(&client, &target, request));
+            let io: Http2ClientIo = TokioIo::new(Http2Io::server(TokioIo::new(io)));
             let mut connection = Box::new(http2_server(is_edge).serve_connection(io, service));
             drive(&mut *connection, &state).await.map(drop)
         }
@@ -303,7 +309,7 @@ where
     }
 }
 
-impl<S, E> Drain for http2::Connection<ClientIo, S, E>
+impl<S, E> Drain for http2::Connection<Http2ClientIo, S, E>
 where
     S: hyper::service::HttpService<Incoming, ResBody = ResponseBody>,
     S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,

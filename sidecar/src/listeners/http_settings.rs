@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 
+use callboard::internal::net::{CONNECTION_WINDOW, REQUEST_WINDOW};
 use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -10,8 +11,6 @@ use crate::clients::limits::Limit;
 
 /// Concurrent streams on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 1_024;
-/// How much of a request body an HTTP/2 client may send before an instance reads it.
-const STREAM_WINDOW: u32 = 256 * 1024;
 /// How much of a response is buffered for an HTTP/2 client that does not read it.
 const SEND_BUFFER: usize = 128 * 1024;
 /// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it. At the
@@ -21,9 +20,6 @@ const HEADERS_MAX: u32 = 64 * 1024;
 const HEADER_COUNT_MAX: usize = 1_024;
 /// At the edge: concurrent streams on one HTTP/2 connection.
 const EDGE_STREAMS_MAX: u32 = 128;
-/// At the edge, the window of a stream is larger, because a distant client sends at most one window
-/// for each round trip.
-const EDGE_STREAM_WINDOW: u32 = 1024 * 1024;
 /// At the edge: the unread request bodies of one connection, in bytes.
 const EDGE_UPLOADS_MAX: u32 = 32 * 1024 * 1024;
 
@@ -53,13 +49,11 @@ pub(super) fn http2_server(is_edge: bool) -> http2::Builder<TokioExecutor> {
         .max_local_error_reset_streams(STREAM_ERRORS_MAX)
         .max_header_list_size(HEADERS_MAX)
         .max_send_buf_size(SEND_BUFFER)
-        .initial_stream_window_size(STREAM_WINDOW)
-        // Uploads that an instance does not read cannot stop the others.
-        .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX);
+        .initial_stream_window_size(REQUEST_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW);
     if is_edge {
         builder
             .max_concurrent_streams(EDGE_STREAMS_MAX)
-            .initial_stream_window_size(EDGE_STREAM_WINDOW)
             .initial_connection_window_size(EDGE_UPLOADS_MAX);
     }
     builder

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::thread;
 
+use callboard::internal::registration::DrainGate;
 use futures_util::stream::FuturesUnordered;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -44,11 +45,13 @@ impl WorkerPool {
             workers: Vec::with_capacity(config.threads),
         };
 
+        let gate = DrainGate::default();
         for index in 0..config.threads {
             let worker = Arc::new(Worker::new(
                 config,
                 Arc::clone(&pool.capacity),
                 Arc::clone(log),
+                gate.clone(),
             ));
             let (sender, receiver) = mpsc::unbounded_channel();
             pool.workers.push(Arc::clone(&worker));

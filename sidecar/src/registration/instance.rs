@@ -15,6 +15,7 @@ use callboard::registration::{Phase, RegistrationState};
 use callboard::{Client, Drain, Registered, Service};
 use callboard_proto::CheckStatus;
 use callboard_proto::ports::INBOUND_PORTS_META;
+use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -260,6 +261,13 @@ impl Registration {
         if let Some(registered) = &self.registered {
             registered.note_crash();
         }
+    }
+
+    /// Asks whether the callers of the draining application have no other instance, when it is first
+    /// polled.
+    pub(crate) fn is_last(&self) -> impl Future<Output = bool> + use<> {
+        let asking = self.registered.as_ref().map(Registered::is_last);
+        async move { OptionFuture::from(asking).await.unwrap_or(false) }
     }
 
     /// Marks the application critical, waits for the settle time, runs `finish`, then deregisters.

@@ -4,24 +4,21 @@
 //! It tries a connection from this host, which a firewall may treat better than one from outside.
 
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use callboard::internal::net::knock;
 
 use crate::config::{Config, InboundConfig, ListenAddress};
 
-/// How long an open port is left alone, because databases log a client that only connects. An
-/// attempt at a closed port reaches no program.
-const PAUSE: Duration = Duration::from_secs(30);
 /// A firewall that drops the connection delays each check by this much.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One of the application's own ports.
 pub(super) struct OwnPort {
     number: u16,
-    /// When it was last found open; none while it is closed.
-    found_open: Mutex<Option<Instant>>,
+    /// Whether the last attempt has found it open.
+    was_open: AtomicBool,
 }
 
 impl OwnPort {
@@ -45,23 +42,18 @@ impl OwnPort {
         let is_guarded = inbound.mesh && !inbound.allow_open_port && !is_inbound;
         is_guarded.then(|| OwnPort {
             number,
-            found_open: Mutex::default(),
+            was_open: AtomicBool::new(false),
         })
     }
 
     /// Returns the port's address on `host` if it accepts connections there.
     pub(super) async fn open_at(&self, host: IpAddr) -> Option<SocketAddr> {
         let address = SocketAddr::new(host, self.number);
-        let last = *self.found_open.lock();
-        if last.is_some_and(|last| last.elapsed() < PAUSE) {
-            return Some(address);
-        }
+        let knocked = tokio::time::timeout(TIMEOUT, knock(address)).await;
+        let is_open = matches!(knocked, Ok(Ok(())));
 
-        let connected = tokio::time::timeout(TIMEOUT, TcpStream::connect(address)).await;
-        let is_open = matches!(connected, Ok(Ok(_)));
-        *self.found_open.lock() = is_open.then(Instant::now);
-
-        if is_open && last.is_none() {
+        let was_open = self.was_open.swap(is_open, Relaxed);
+        if is_open && !was_open {
             tracing::warn!(
                 %address,
                 hint = "let it listen on 127.0.0.1; behind a firewall, add --allow-open-port",

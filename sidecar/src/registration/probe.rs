@@ -9,11 +9,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard::internal::check::probe;
+use callboard::internal::net::knock;
 use callboard::internal::registration::Finding;
 use callboard::server::check::Context;
 use callboard_proto::condition::Cause;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
-use tokio::net::TcpStream;
 
 use crate::config::{Config, ListenAddress, is_path};
 
@@ -78,8 +78,8 @@ impl ApplicationAddress {
             let Some(address) = candidate.tcp().filter(|_| position != refused) else {
                 continue;
             };
-            let connected = tokio::time::timeout(SEARCH_TIMEOUT, TcpStream::connect(address));
-            if matches!(connected.await, Ok(Ok(_))) {
+            let connected = tokio::time::timeout(SEARCH_TIMEOUT, knock(address));
+            if matches!(connected.await, Ok(Ok(()))) {
                 self.current.store(position, Relaxed);
                 (self.on_move)(candidate);
                 return true;

@@ -10,11 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use callboard::Client;
+use callboard::internal::net::knock;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::check::LISTENS_ELSEWHERE;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -77,8 +78,7 @@ pub(super) struct Reach {
     /// When the catalog last showed that host; none if it is in the settings.
     host_read: Mutex<Option<Instant>>,
     lookups: AtomicU32,
-    /// Whether a connection there has succeeded. No further one is made then, because databases
-    /// log or even block a client that only connects.
+    /// Whether a connection there has succeeded. No further one is tried then.
     is_confirmed: AtomicBool,
 }
 
@@ -280,8 +280,8 @@ fn warn_of_unmapped_port(config: &ServiceConfig, front: Front) {
 }
 
 async fn connect(address: SocketAddr) -> Result<(), ErrorKind> {
-    match timeout(STEP_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(connected) => connected.map(drop).map_err(|error| error.kind()),
+    match timeout(STEP_TIMEOUT, knock(address)).await {
+        Ok(connected) => connected.map_err(|error| error.kind()),
         Err(_elapsed) => Err(ErrorKind::TimedOut),
     }
 }

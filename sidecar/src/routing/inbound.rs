@@ -14,6 +14,7 @@ use std::sync::{Arc, Once};
 use callboard::balance::Load;
 use callboard::call::Undelivered;
 use callboard::internal::balance::Failure as Cause;
+use callboard::internal::call::served_route_hash;
 use callboard::internal::load;
 use callboard::internal::load::BOUND_HEADER;
 use callboard::internal::mesh::Plaintext;
@@ -244,6 +245,16 @@ impl Inbound {
             }
         }
 
+        let gate = &client.worker.gate;
+        let mut newcomer = None;
+        if gate.is_in_use() {
+            let route = served_route_hash(&request);
+            // Boxed, to keep the future of other requests small.
+            let Some(admitted) = Box::pin(gate.admit(route)).await else {
+                return self.refuse_closing(ReplyFormat::of(request.headers()));
+            };
+            newcomer = Some((Box::new(admitted), request.method().clone()));
+        }
         if client.worker.application_ending.load(Relaxed) {
             return self.refuse_closing(ReplyFormat::of(request.headers()));
         }
@@ -267,6 +278,10 @@ impl Inbound {
 
         self.identify_caller(client, request.headers_mut());
         let mut response = forward_http::forward(&self.application, client, request, report).await;
+        if let Some((mut newcomer, method)) = newcomer {
+            newcomer.responded(&method, &response);
+            report.newcomer = Some(newcomer);
+        }
 
         let load = self.reporter.load();
         // Leave this request out of the reported count: it will have ended by the time that the

@@ -5,7 +5,8 @@
 //! registry, and responses ask their clients to close the connection; after the settle time the
 //! inbound port closes and its requests finish; the application ends, if the sidecar has started
 //! it; the other ports close and their requests finish; the application is deregistered. At a
-//! closed port, idle tunnels and quiet streams are ended instead of waited for. Used by `running`.
+//! closed port, idle tunnels and quiet streams are ended instead of waited for. The last instance of
+//! a service keeps its inbound port open for as long as it has to wait anyway. Used by `running`.
 
 use std::future::Future;
 use std::pin::pin;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use callboard::internal::registration::time_to_end_streams;
+use callboard::internal::registration::{IN_TRANSIT, time_to_end_streams};
 use futures_util::StreamExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -65,9 +66,8 @@ impl Stop<'_> {
         } else {
             self.drain + ABORT_MAX * 2
         };
-        registration
-            .leave(settle, grace, self.close_ports(end_application))
-            .await;
+        let closing = self.close_ports(registration.is_last(), end_application);
+        registration.leave(settle, grace, closing).await;
     }
 
     /// Shuts down in the order that loses no request: drains the inbound port, stops the
@@ -76,7 +76,11 @@ impl Stop<'_> {
     ///
     /// `end_application` resolves when the application has ended. It is `None` if the sidecar does
     /// not wait for the application.
-    async fn close_ports(&mut self, end_application: Option<impl Future<Output = ()>>) {
+    async fn close_ports(
+        &mut self,
+        is_last: impl Future<Output = bool>,
+        end_application: Option<impl Future<Output = ()>>,
+    ) {
         let mut deadline = Instant::now() + self.drain;
 
         // Reserve a part of the time for the application's own shutdown. Otherwise an endless
@@ -90,7 +94,8 @@ impl Stop<'_> {
             .iter()
             .map(|worker| &worker.closed.inbound)
             .collect();
-        if !finish_by(inbound_deadline, ports, self.finish_inbound()).await {
+        let finishing = self.finish_inbound(is_last, inbound_deadline);
+        if !finish_by(inbound_deadline, ports, finishing).await {
             let in_flight = self.directory.inbound_in_flight();
             tracing::warn!(
                 in_flight,
@@ -128,12 +133,28 @@ impl Stop<'_> {
 
     /// Closes the inbound port, and waits for its requests. Open connections are served until none
     /// has a request.
-    async fn finish_inbound(&mut self) {
+    async fn finish_inbound(&mut self, is_last: impl Future<Output = bool>, deadline: Instant) {
         let Some(port) = &self.inbound else { return };
+        let is_last = is_last.await;
+        for worker in self.workers {
+            worker.closed.inbound.closed.cancel();
+        }
+
+        // All workers share one gate.
+        if is_last && let Some(worker) = self.workers.first() {
+            let directory = self.directory;
+            let in_flight = || directory.inbound_in_flight() as usize;
+            let time = deadline - Instant::now();
+            worker.gate.serve_on(time, in_flight).await;
+        }
+
         port.cancel();
         for worker in self.workers {
             worker.connections.finish_http2();
-            worker.closed.inbound.closed.cancel();
+        }
+        if is_last {
+            // A connection counts only after its handshake.
+            tokio::time::sleep(IN_TRANSIT).await;
         }
 
         self.inbound_idle().await;

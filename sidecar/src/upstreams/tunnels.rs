@@ -45,7 +45,7 @@ pub(crate) struct ClosedPorts {
 /// The steps in which a port closes. Each token is cancelled at its step.
 #[derive(Default)]
 pub(crate) struct PortClosing {
-    /// It accepts nothing more, and what is quiet is ended.
+    /// Its callers have had time to leave, so what is quiet is ended.
     pub(crate) closed: CancellationToken,
     /// The time is nearly over, so busy subscriptions and WebSockets are ended too.
     pub(crate) overdue: CancellationToken,

@@ -100,6 +100,7 @@ impl Settings {
             hedge: calls.hedge.then(HedgeSettings::default),
             limit: calls.adaptive_limit.then(LimitSettings::default),
             overload_limit: calls.overload_limit,
+            wait_for_restart: calls.wait_for_restart,
             breaker: BreakerSettings::default()
                 .requests_max(calls.requests_max)
                 .connections_max(calls.connections_max)

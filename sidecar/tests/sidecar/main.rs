@@ -10,6 +10,7 @@ mod delivery;
 mod docs;
 mod edge;
 mod exchanges;
+mod far;
 mod faults;
 mod head_time;
 mod http;

@@ -111,7 +111,8 @@ async fn a_large_body_takes_no_more_memory_than_a_small_one() {
             "figure: 256 MB in both directions, HTTP/2 {is_http2}: {grown} KB more memory, {:?}",
             begun.elapsed()
         );
-        assert!(grown <= 4 * 1024, "{grown} KB, HTTP/2: {is_http2}");
+        // The largest windows of the two directions take 3 MiB.
+        assert!(grown <= 6 * 1024, "{grown} KB, HTTP/2: {is_http2}");
     }
 }
 
@@ -163,7 +164,9 @@ async fn a_client_that_hardly_reads_holds_little_memory() {
         }
         let each = held.saturating_sub(before) / CLIENTS;
         eprintln!("figure: a client that hardly reads, HTTP/2 {is_http2}: {each} KB");
-        assert!(each <= 512, "{each} KB for each client, HTTP/2: {is_http2}");
+        // On a busy machine the instance can seem far, and then gets the largest window.
+        let max = if is_http2 { 2_048 + 512 } else { 512 };
+        assert!(each <= max, "{each} KB for each client, HTTP/2: {is_http2}");
     }
 }
 

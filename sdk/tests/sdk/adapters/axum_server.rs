@@ -153,6 +153,10 @@ async fn a_drain_loses_no_call() {
             .ends_with("ready\n")
     );
 
+    // The last instance would accept for as long as it waits.
+    let other = Service::new("web").id("other").port(1);
+    let _other = client.register(other).await.unwrap();
+
     let in_flight = serving.in_flight();
     let slow = tokio::spawn(get_text(address, "/slow", ""));
     until(|| in_flight.count() == 1).await;

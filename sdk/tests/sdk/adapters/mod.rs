@@ -16,7 +16,7 @@ mod metrics_versions;
 mod refused_streams;
 mod reqwest_client;
 mod reqwest_settings;
-mod serve;
+pub(crate) mod serve;
 mod streams;
 mod summaries;
 mod tonic_channel;

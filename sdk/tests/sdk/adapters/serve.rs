@@ -125,6 +125,10 @@ async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
     assert_eq!(stream.message().await.unwrap().unwrap().status, 1);
     assert_eq!(serving.in_flight().count(), 1);
 
+    // The last instance would accept for as long as it waits.
+    let other = callboard::tonic::serve(listener().await, Routes::default());
+    let _other = start(&client, "users", other).await;
+
     let draining = tokio::spawn(serving.drain());
     while TcpStream::connect(address).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(5)).await;

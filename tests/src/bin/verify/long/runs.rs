@@ -135,6 +135,12 @@ pub(super) fn plain_proxy() -> Outcome {
     nextest::run_whole(command.args(["--profile", "long"]))
 }
 
+pub(super) fn harmless() -> Outcome {
+    let packages = [("mariadbd", "mariadb-server"), ("ip", "iproute2")];
+    prepare(install::all(&packages, &[tools::GO_CLIENTS]))?;
+    tests("binary(=data_plane) and test(/^(harmless_checks|grpc_go)::long_/)")
+}
+
 pub(super) fn libraries() -> Outcome {
     let servers = [
         ("pg_lsclusters", "postgresql"),

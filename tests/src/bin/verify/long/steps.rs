@@ -329,6 +329,22 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "harmless",
+                "checks do not harm MariaDB, and one client of grpc-go does not harm another",
+                runs::harmless,
+            ),
+            minutes: 3,
+            concerns: &[
+                "sdk/src/check",
+                "sdk/src/net",
+                "sidecar/src/registration",
+                "tests/data_plane/grpc_go.rs",
+                "tests/data_plane/harmless_checks.rs",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "plain-proxy",
                 "no client does worse than with HAProxy, in 60 generated worlds",
                 runs::plain_proxy,
