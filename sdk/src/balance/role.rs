@@ -10,7 +10,7 @@
 //! | The successor | The holder | Is |
 //! | --- | --- | --- |
 //! | was listed without the role | is critical, or turns critical soon after | [`Loss::Demoted`] |
-//! | is a new instance | is silent already | [`Loss::Replaced`] |
+//! | is a new instance, and no peer that returns | is silent already | [`Loss::Replaced`] |
 //!
 //! A balancer that has just begun has seen no events. It goes by the registry's indexes.
 
@@ -29,6 +29,8 @@ pub(super) struct Role {
     first_snapshot_ms: Option<u64>,
     sole: Option<SoleHolder>,
     former: Vec<FormerHolder>,
+    /// The last snapshot in which several instances shared the role.
+    shared_in: Option<Arc<Snapshot>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +117,9 @@ impl Role {
         if self.sole.is_none() {
             self.sole = self.find_sole(holders, is_first);
         }
+        if self.sole.is_none() && self.serving(holders).nth(1).is_some() {
+            self.shared_in = Some(Arc::clone(snapshot));
+        }
     }
 
     /// Forgets the former holders that have given the role up, or may have it again.
@@ -155,7 +160,8 @@ impl Role {
         sole.claim
             .take_if(|claim| has_lapsed(claim) || holders.find(&claim.by).is_none());
         if sole.claim.is_none() {
-            sole.claim = sole.new_claim(holders, now_ms);
+            let is_returning = |row: &Endpoint| self.was_peer(holders, row);
+            sole.claim = sole.new_claim(holders, is_returning, now_ms);
         }
         sole.seen = Arc::clone(holders.snapshot);
 
@@ -169,6 +175,18 @@ impl Role {
         } else if sole.claim.is_some() || !self.serving(holders).any(is_peer) {
             self.sole = Some(sole);
         }
+    }
+
+    /// Reports whether an instance has shared the role before it restarted. Its id may have changed
+    /// with its port, so its node stands for it.
+    fn was_peer(&self, holders: Holders<'_>, row: &Endpoint) -> bool {
+        self.shared_in.as_ref().is_some_and(|snapshot| {
+            let earlier = Holders {
+                snapshot,
+                ..holders
+            };
+            earlier.all().any(|peer| peer.node() == row.node())
+        })
     }
 
     /// Finds the silent holders that may have been replaced before this balancer began.
@@ -236,12 +254,17 @@ impl Role {
 
 impl SoleHolder {
     /// Returns the claim of an instance that did not have the role in the previous snapshot.
-    fn new_claim(&self, holders: Holders<'_>, at_ms: u64) -> Option<Claim> {
+    fn new_claim(
+        &self,
+        holders: Holders<'_>,
+        is_returning: impl Fn(&Endpoint) -> bool,
+        at_ms: u64,
+    ) -> Option<Claim> {
         let mut others = holders.all().filter(|row| !self.identity.is(row));
         others.find_map(|row| {
             let loss = match self.seen.find(row.id(), row.node()) {
                 Some(before) if !holders.has_role(before.endpoint()) => Loss::Demoted,
-                None if self.is_silent => Loss::Replaced,
+                None if self.is_silent && !is_returning(row) => Loss::Replaced,
                 Some(_) | None => return None,
             };
             Some(Claim {

@@ -32,7 +32,11 @@ impl Balancer {
     /// Returns its last instance, if that still drains.
     pub(crate) fn draining_instance(&self) -> Option<DrainingInstance> {
         let newest = self.shared.newest.lock().clone();
-        newest.outlook.draining(&newest.snapshot, self.settings())
+        let draining = newest.outlook.draining(&newest.snapshot, self.settings());
+
+        // A former primary must take no write while it drains, either.
+        let role = self.shared.role.lock();
+        draining.filter(|instance| !role.excludes(instance.member.endpoint()))
     }
 
     /// Notes that this instance has refused a call.

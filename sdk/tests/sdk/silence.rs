@@ -206,6 +206,16 @@ async fn a_shared_tag_is_no_role_even_if_the_peer_restarts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_began_its_restart_before_the_silence_is_no_successor() {
+    let stage = Stage::start("db", &[("a", "v1"), ("b", "v1")]).await;
+    sleep(MINUTE).await;
+    stage.remove("b").await;
+    stage.fail("a", EXPIRED).await;
+    assert_eq!(stage.add("b", "v1").await, "b");
+    assert_eq!(stage.fail("b", "disk full").await, "a");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tag_that_two_instances_have_long_had_together_is_no_role() {
     let stage = Stage::start("v2.db.service.consul", &[("a", "v2"), ("b", "v1")]).await;
     stage.tag("b", "v2").await;
