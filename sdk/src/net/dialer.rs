@@ -112,16 +112,21 @@ impl Dialer {
         socket: Option<SocketAddr>,
         timeout: Duration,
     ) -> bool {
-        let trying = async {
-            match (self, socket) {
-                (Dialer::Tcp, Some(socket)) => knock(socket).await,
-                (Dialer::Tcp, None) if !authority.starts_with(UNIX) => {
-                    knock_by_name(authority).await
-                }
-                _ => self.dial(authority, socket).await.map(drop),
-            }
-        };
-        matches!(tokio::time::timeout(timeout, trying).await, Ok(Ok(())))
+        let knocked = tokio::time::timeout(timeout, self.knock(authority, socket)).await;
+        matches!(knocked, Ok(Ok(())))
+    }
+
+    /// Succeeds if a connection could be opened. Over plain TCP, the server gets none.
+    pub(crate) async fn knock(
+        &self,
+        authority: &str,
+        socket: Option<SocketAddr>,
+    ) -> io::Result<()> {
+        match (self, socket) {
+            (Dialer::Tcp, Some(socket)) => knock(socket).await,
+            (Dialer::Tcp, None) if !authority.starts_with(UNIX) => knock_by_name(authority).await,
+            _ => self.dial(authority, socket).await.map(drop),
+        }
     }
 
     /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects the

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::mass_removal::{DialCounts, MassRemovalSettings};
 use crate::endpoint::Endpoint;
-use crate::net::{Dialer, Tasks, is_refusal, open};
+use crate::net::{Dialer, Tasks, is_refusal};
 use crate::snapshot::Member;
 
 pub(super) struct RemovalCheck {
@@ -106,8 +106,10 @@ async fn is_lost(
 
 async fn record_refusal(dialer: Dialer, member: Arc<Member>, timeout: Duration) {
     let endpoint = member.endpoint();
-    let opened = open(&dialer, endpoint.authority(), endpoint.socket(), timeout).await;
-    if opened.is_err_and(|error| is_refusal(&error)) {
+    let knocking = dialer.knock(endpoint.authority(), endpoint.socket());
+    if let Ok(Err(error)) = tokio::time::timeout(timeout, knocking).await
+        && is_refusal(&error)
+    {
         member.record_refusal();
     }
 }
