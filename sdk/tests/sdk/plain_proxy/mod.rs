@@ -14,6 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_tests::seed;
 use calls::Call;
 use proxies::{End, Side};
 use world::{Client, Kind, Room, Route, Spread, World};
@@ -157,10 +158,11 @@ fn is_above_zero(samples: &[f64]) -> bool {
 #[test]
 #[ignore = "slow: cargo verify"]
 fn no_route_and_no_client_does_worse_than_with_round_robin() {
-    let count = std::env::var("CALLBOARD_SEEDS").map_or(30, |text| text.parse().unwrap());
+    let first = seed::seed();
+    let count = seed::count(30);
 
     let mut failed = Vec::new();
-    for seed in (callboard_tests::seed::seed()..).take(count) {
+    for seed in first..first + count {
         let world = Arc::new(World::draw(seed));
         let findings = compare(&world);
         if findings.is_empty() {

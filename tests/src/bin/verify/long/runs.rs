@@ -212,6 +212,12 @@ pub(super) fn incidents() -> Outcome {
     nextest::run_whole(command.env("CALLBOARD_ALL_CASES", "1"))
 }
 
+pub(super) fn round_robin() -> Outcome {
+    let mut command = nextest::command_for("sdk", Build::Debug, "test(/^plain_proxy::/)")?;
+    command.env(seed::COUNT_VARIABLE, seed::count(2_000).to_string());
+    nextest::run_whole(command.args(["--profile", "long"]))
+}
+
 pub(super) fn random() -> Outcome {
     prepare((INSTALL.run)())?;
     let drawn = std::env::var(seed::VARIABLE).unwrap_or_else(|_| fastrand::u32(..).to_string());

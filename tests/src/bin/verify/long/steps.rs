@@ -279,6 +279,22 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "round-robin",
+                "no route or client does worse than with round robin, in 2,000 simulated worlds",
+                runs::round_robin,
+            ),
+            minutes: 30,
+            concerns: &[
+                "sdk/src/balance",
+                "sdk/src/endpoint*",
+                "sdk/src/call",
+                "sdk/src/watch",
+                "sdk/tests/sdk/plain_proxy",
+            ],
+            length_variable: Some(seed::COUNT_VARIABLE),
+        },
+        LongStep {
+            step: Step::new(
                 "clients",
                 "Java, Patroni, Ansible, Schemathesis and other peripheral clients; random xDS rules",
                 runs::clients,
