@@ -145,9 +145,16 @@ impl PickGuard {
     /// speed of the endpoint.
     #[inline]
     fn is_long_poll(&self, waited_us: u32) -> bool {
+        waited_us >= LONG_CALL_US && self.may_wait_anywhere()
+    }
+
+    /// Reports whether calls of its route wait long at any endpoint, as polls do and those of a route
+    /// that hangs.
+    #[inline]
+    fn may_wait_anywhere(&self) -> bool {
         let lengths = self.stats().route_lengths();
-        let is_excused = |expected| !lengths.judges_wait(expected);
-        waited_us >= LONG_CALL_US && self.expected.is_some_and(is_excused)
+        self.expected
+            .is_some_and(|expected| !lengths.judges_wait(expected))
     }
 
     /// Stops counting the call as a stream, and learns the length of its route from it.
@@ -408,12 +415,13 @@ impl PickGuard {
             return;
         };
 
-        // A caller that gives up early, or panics, is no evidence of a slow endpoint.
+        // A caller that gives up early, or panics, is no evidence of a slow endpoint. Neither is one
+        // that gives up on a route at which every endpoint would have kept it waiting.
         let now_us = self.stats().clock().micros();
         let waited_us = elapsed_us(begun_us, now_us);
-        let is_long_poll = self.is_long_poll(waited_us);
+        let is_excused = self.may_wait_anywhere();
         let is_overdue =
-            self.stats().is_overdue(waited_us) && !is_long_poll && !std::thread::panicking();
+            self.stats().is_overdue(waited_us) && !is_excused && !std::thread::panicking();
         if !self.is_used && !is_overdue {
             self.end_without_call();
             return;
@@ -428,7 +436,7 @@ impl PickGuard {
             self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
-            if is_long_poll {
+            if is_excused {
                 self.note_queue(waited_us, Some(Failure::Cancelled));
             } else {
                 self.stats().response_times().failed(waited_us, now_us);
