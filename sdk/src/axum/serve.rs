@@ -554,7 +554,7 @@ impl Server {
         let watching_upgrades = async {
             self.upgrades.closed_or_quiet().await;
             has_busy_upgrades.store(false, Relaxed);
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         let in_flight = || {
             let requests = self.in_flight.count();

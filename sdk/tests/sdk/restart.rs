@@ -105,7 +105,7 @@ async fn handler_calls_its_service(protocol: Protocol, by_way_of: &str) {
     };
 
     let both = async { tokio::join!(call(&outside, &path), draining) };
-    let (response, drained) = timeout(LIMIT, both).await.unwrap();
+    let (response, drained) = Box::pin(timeout(LIMIT, both)).await.unwrap();
     assert_eq!(response.unwrap(), "inner");
     assert!(drained.finished && drained.deregistered);
 }

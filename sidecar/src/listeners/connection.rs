@@ -82,9 +82,7 @@ pub(super) async fn serve(
     let guarded_port = local_address
         .filter(|_| target.is_local_port())
         .map(|local| local.port());
-    // A client that uses the address of this host has it as its source too.
-    let is_other_host = local_address
-        .is_some_and(|local| local.ip() != address && !address.to_canonical().is_loopback());
+    let is_other_host = local_address.is_some_and(|local| is_from_afar(address, local.ip()));
 
     // `open` performs the TLS handshake.
     let Opened {
@@ -186,6 +184,11 @@ pub(super) async fn serve(
         record_error(error, &client, &target);
     }
     result.map_err(io::Error::other)
+}
+
+/// A client that uses the address of this host has it as its source too.
+fn is_from_afar(source: IpAddr, destination: IpAddr) -> bool {
+    source != destination && !source.to_canonical().is_loopback()
 }
 
 fn log_other_protocol(caller: &str) {
