@@ -150,8 +150,7 @@ table! {
         /// ones are refused. Default: false.
         adaptive_limit: Option<bool>,
         /// Whether an instance gets no more requests than it can serve, once some are lost in its
-        /// queue; further ones go elsewhere or are refused. The top-level table also decides for the
-        /// inbound port. Default: true.
+        /// queue; further ones go elsewhere or are refused. Default: true.
         overload_limit: Option<bool>,
         /// Whether requests and new connections wait while the last instance restarts. Otherwise
         /// they fail at once, from the start of its drain. Default: true.

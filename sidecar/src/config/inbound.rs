@@ -94,6 +94,11 @@ table! {
         )]
         pub(super) requests_max: Option<u32>,
 
+        /// Whether the application gets no more requests than it can serve, once some are lost in
+        /// its queue. Default: `calls.overload_limit`.
+        #[arg(skip)]
+        pub(super) overload_limit: Option<bool>,
+
         /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port`
         /// on 127.0.0.1, or on `::1` if a check finds it only there.
         #[arg(skip)]
@@ -206,7 +211,7 @@ impl InboundLayer {
             listen,
             protocol,
             requests_max: self.requests_max.unwrap_or(u32::MAX),
-            overload_limit: calls.overload_limit,
+            overload_limit: self.overload_limit.unwrap_or(calls.overload_limit),
             mesh: self.mesh,
             expose: self.expose,
             trusted_edges: match self.trusted_edges {

@@ -326,7 +326,7 @@ pub(crate) struct InboundConfig {
     /// Concurrent requests; further ones are refused.
     #[serde(serialize_with = "shown::limit")]
     pub(crate) requests_max: u32,
-    /// `overload_limit` of the top-level table `calls`.
+    /// Whether the application gets no more requests than it can serve, once some are lost.
     pub(crate) overload_limit: bool,
     /// Whether callers need a certificate of the registry's CA, and the permission of its
     /// intentions.
