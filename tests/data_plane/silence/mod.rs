@@ -77,7 +77,7 @@ fn until_critical(registry: &Http, service: &str, id: &str) {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a full accept queue")]
-fn a_query_outlasts_the_checks_that_fill_the_accept_queue_of_its_server() {
+fn a_query_outlasts_checks_that_time_out_at_the_full_accept_queue_of_its_server() {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     socket
         .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
@@ -92,6 +92,10 @@ fn a_query_outlasts_the_checks_that_fill_the_accept_queue_of_its_server() {
     let mut query = TcpStream::connect(caller.port("db")).unwrap();
     query.write_all(b"query").unwrap();
     let (mut served, _) = listener.accept().unwrap();
+
+    // Other clients fill the queue, in which checks take no place.
+    let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok();
+    let _waiting: Vec<TcpStream> = (0..10).map_while(connect).collect();
 
     register(&node.http, "db", "idle", application("idle"), json!({}));
     let check = json!({"Name": "port", "ServiceID": "busy", "TCP": address.to_string(),

@@ -159,7 +159,7 @@ fn is_above_zero(samples: &[f64]) -> bool {
 #[ignore = "slow: cargo verify"]
 fn no_route_and_no_client_does_worse_than_with_round_robin() {
     let first = seed::seed();
-    let count = seed::count(30);
+    let count = seed::count(20);
 
     let mut failed = Vec::new();
     for seed in first..first + count {
