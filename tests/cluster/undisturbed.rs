@@ -1,7 +1,7 @@
 //! Ordinary events that clients must not notice: a large read, the restart of a server, the planned
 //! stop of the leader, and a watcher that comes from another cluster.
 
-use std::net::TcpListener;
+use std::net::UdpSocket;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -86,19 +86,21 @@ fn first_piece(http: Http, path: &str, accept: &str) {
         .expect("the server responds");
 }
 
-/// Registers a service with a TCP check, and returns the port that it probes.
-fn probed_by(member: &Member) -> TcpListener {
-    let port = TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
+/// Registers a service with a UDP check, and returns the port that it probes. A port would not see
+/// a TCP check.
+fn probed_by(member: &Member) -> UdpSocket {
+    let port = UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port");
     port.set_nonblocking(true).expect("the socket is open");
     let address = port.local_addr().expect("the socket is open");
-    let service = json!({"Name": "web", "Check": {"TCP": address, "Interval": "1s"}});
+    let check = json!({"UDP": address, "Interval": "1s", "Timeout": "500ms"});
+    let service = json!({"Name": "web", "Check": check});
     member.put("/v1/agent/service/register", service.to_string().as_bytes());
     port
 }
 
 /// The number of probes since the last call.
-fn probes(port: &TcpListener) -> usize {
-    port.incoming().map_while(Result::ok).count()
+fn probes(port: &UdpSocket) -> usize {
+    std::iter::from_fn(|| port.recv(&mut [0; 64]).ok()).count()
 }
 
 #[test]
