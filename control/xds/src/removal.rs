@@ -80,6 +80,8 @@ async fn accepts(address: SocketAddr, limit: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::timeout;
+
     use super::*;
 
     fn backends(ports: std::ops::Range<u16>) -> Vec<Backend> {
@@ -135,10 +137,11 @@ mod tests {
     async fn instances_are_gone_when_none_accepts_connections() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let waits = tokio::spawn(gone(vec![address]));
-        listener.accept().await.unwrap();
-        assert!(!waits.is_finished());
+        let mut waits = std::pin::pin!(gone(vec![address]));
+        assert!(timeout(PAUSE / 2, &mut waits).await.is_err());
+
         drop(listener);
-        waits.await.unwrap();
+        let hold = MassRemovalSettings::default().hold;
+        assert!(timeout(hold / 2, waits).await.is_ok());
     }
 }
