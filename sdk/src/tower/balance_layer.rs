@@ -165,6 +165,12 @@ impl<K, C> BalanceLayer<K, C> {
         self
     }
 
+    /// Sets [`HttpSettings::wait_for_restart`], which is on by default.
+    pub fn wait_for_restart(mut self, is_on: bool) -> Self {
+        Arc::make_mut(&mut self.settings).wait_for_restart = is_on;
+        self
+    }
+
     /// Sets a retry budget that may be shared.
     pub fn budget(mut self, budget: Arc<RetryBudget>) -> Self {
         self.destination.budget = budget;
