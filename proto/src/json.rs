@@ -1,4 +1,4 @@
-//! Parses JSON bodies, and states their limits.
+//! Parses and indents JSON bodies, and states their limits.
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -60,6 +60,57 @@ where
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
+/// Indents compact JSON by four spaces, as Consul does. It works on the bytes, because an indenting
+/// serializer would compile the code of every type a second time.
+#[must_use]
+pub fn indent(compact: &[u8]) -> Vec<u8> {
+    let mut indented = Vec::with_capacity(compact.len() * 2);
+    let mut depth = 0_usize;
+    let mut rest = compact;
+    while !rest.is_empty() {
+        let length = match rest {
+            [b'"', ..] => string_length(rest),
+            [b'{', b'}', ..] | [b'[', b']', ..] => 2,
+            _ => 1,
+        };
+        let token;
+        (token, rest) = rest.split_at(length);
+
+        if matches!(token, b"}" | b"]") {
+            depth = depth.saturating_sub(1);
+            begin_line(&mut indented, depth);
+        }
+        indented.extend_from_slice(token);
+        match token {
+            b"{" | b"[" => {
+                depth += 1;
+                begin_line(&mut indented, depth);
+            }
+            b"," => begin_line(&mut indented, depth),
+            b":" => indented.push(b' '),
+            _ => {}
+        }
+    }
+    indented
+}
+
+/// The length of the string with which `json` begins, with both quotes.
+fn string_length(json: &[u8]) -> usize {
+    let mut length = 1;
+    while let Some(&byte) = json.get(length) {
+        length += if byte == b'\\' { 2 } else { 1 };
+        if byte == b'"' {
+            return length;
+        }
+    }
+    json.len()
+}
+
+fn begin_line(text: &mut Vec<u8>, depth: usize) {
+    text.push(b'\n');
+    text.resize(text.len() + 4 * depth, b' ');
+}
+
 /// Why a body is not JSON.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JsonError {
@@ -84,6 +135,38 @@ pub(crate) fn parse(body: &[u8]) -> Result<Value, JsonError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn random_value(random: &mut fastrand::Rng, levels: usize) -> Value {
+        let text = |random: &mut fastrand::Rng| -> String {
+            let signs = ['"', '\\', '{', '}', '[', ']', ',', ':', ' ', '\n', 'é'];
+            let length = random.usize(..5);
+            (0..length).filter_map(|_| random.choice(signs)).collect()
+        };
+        let members = 0..random.usize(..4);
+        match random.u8(..if levels == 0 { 3 } else { 7 }) {
+            0 => Value::Null,
+            1 => (random.f64() - 0.5).into(),
+            2 => text(random).into(),
+            3 | 4 => members.map(|_| random_value(random, levels - 1)).collect(),
+            _ => members
+                .map(|_| (text(random), random_value(random, levels - 1)))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn indented_bytes_equal_those_of_an_indenting_serializer() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..2_000 {
+            let value = random_value(&mut random, 4);
+            let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+            let mut serializer = serde_json::Serializer::with_formatter(Vec::new(), formatter);
+            serde::Serialize::serialize(&value, &mut serializer).unwrap();
+
+            let indented = indent(value.to_string().as_bytes());
+            assert_eq!(indented, serializer.into_inner(), "{value}");
+        }
+    }
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_the_body() {

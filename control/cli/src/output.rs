@@ -9,6 +9,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use callboard_common::text::mask::mask;
 use callboard_common::text::printable;
+use callboard_proto::json::indent;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -73,13 +74,9 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 
 /// Formats indented JSON like Consul's command line.
 pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-    let written = value.serialize(&mut serde_json::Serializer::with_formatter(
-        &mut bytes, formatter,
-    ));
-    written.map_err(|error| Failure::caused_by(Kind::Failed, "writing JSON", &error))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let compact = serde_json::to_vec(value)
+        .map_err(|error| Failure::caused_by(Kind::Failed, "writing JSON", &error))?;
+    Ok(String::from_utf8_lossy(&indent(&compact)).into_owned())
 }
 
 /// Writes a message to standard error.

@@ -10,11 +10,11 @@ use callboard_proto::api::decode::DecodeError;
 use callboard_proto::api::meta;
 use callboard_proto::api::query::QueryError;
 use callboard_proto::api::valid::InvalidRequest;
+use callboard_proto::json::indent;
 use callboard_registry::{AclRefusal, Refusal};
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION, VARY};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
-use serde_json::ser::PrettyFormatter;
 
 use crate::response::body::ResponseBody;
 
@@ -289,15 +289,11 @@ pub(crate) fn mark_missing(response: &mut Response, missing: Option<MissingPermi
 /// Encodes JSON; pretty output has four spaces of indentation and a final newline.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Bytes {
     let mut body = Vec::with_capacity(256);
-    let result = if pretty {
-        let mut serializer = serde_json::Serializer::with_formatter(
-            &mut body,
-            PrettyFormatter::with_indent(b"    "),
-        );
-        value.serialize(&mut serializer).map(|()| body.push(b'\n'))
-    } else {
-        serde_json::to_writer(&mut body, value)
-    };
-    result.expect("responses are maps with text keys and always encode");
+    serde_json::to_writer(&mut body, value)
+        .expect("responses are maps with text keys and always encode");
+    if pretty {
+        body = indent(&body);
+        body.push(b'\n');
+    }
     body.into()
 }
