@@ -247,8 +247,7 @@ impl Registry {
         change: &mut Change<'_>,
     ) -> Result<(), String> {
         entry.normalise();
-        let body = serde_json::to_string(&ConfigEntry::Intentions(Box::new(entry)))
-            .map_err(|error| error.to_string())?;
+        let body = ConfigEntry::Intentions(Box::new(entry)).encode();
         match self.set_config(body.into(), None, change) {
             Outcome::Refused(refusal) => Err(refusal.to_string()),
             _ => Ok(()),

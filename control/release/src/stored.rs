@@ -241,7 +241,7 @@ fn tried(
     let cas = Some(copy.config(kind, service)?.modified);
     let command = match entry {
         Some(entry) => {
-            let body = serde_json::to_string(&entry).expect("an entry is plain data");
+            let body = entry.encode();
             Command::ConfigSet {
                 body: body.into(),
                 cas,

@@ -182,17 +182,7 @@ fn written(cluster: &Cluster, identity: &Identity) -> bool {
 /// is never changed.
 async fn write_config_entries(term: &LeaderTerm, entries: &[ConfigEntry]) {
     for entry in entries {
-        let body = match serde_json::to_string(entry) {
-            Ok(body) => body.into(),
-            Err(error) => {
-                error!(
-                    kind = entry.kind().as_str(),
-                    error = &error as &dyn std::error::Error,
-                    "could not encode a config entry of the configuration; entry ignored"
-                );
-                continue;
-            }
-        };
+        let body = entry.encode().into();
 
         // An index of zero lets the write succeed only if the entry does not exist.
         if let Err(error) = term

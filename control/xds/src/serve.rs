@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use callboard_cluster::StreamHandler;
 use callboard_cluster::descriptors::{Descriptor, Purpose};
+use callboard_cluster::sockets::Stream;
 use callboard_cluster::tls::Tls;
 use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use futures_util::future::BoxFuture;
@@ -15,7 +16,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
@@ -161,10 +161,10 @@ async fn connection(
     acceptor: Option<TlsAcceptor>,
 ) {
     let Some(acceptor) = acceptor else {
-        return requests(xds, stream, from).await;
+        return requests(xds, Box::new(stream), from).await;
     };
     match tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
-        Ok(Ok(stream)) => requests(xds, stream, from).await,
+        Ok(Ok(stream)) => requests(xds, Box::new(stream), from).await,
         Ok(Err(error)) => {
             debug!(error = &error as &dyn std::error::Error, %from, "TLS handshake failed");
         }
@@ -174,11 +174,7 @@ async fn connection(
 
 /// Serves the HTTP/2 requests of a gRPC connection, until the client closes it, sends no first
 /// request in time, or this node has been without a leader for too long.
-async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
-    xds: Arc<Xds>,
-    stream: S,
-    from: SocketAddr,
-) {
+async fn requests(xds: Arc<Xds>, stream: Box<dyn Stream>, from: SocketAddr) {
     let begun = CancellationToken::new();
     let begins = begun.clone();
     let cluster = xds.cluster.clone();

@@ -128,6 +128,19 @@ impl ConfigEntry {
         Ok(entry)
     }
 
+    /// Serializes the entry as JSON. Unlike a call of `serde_json`, it is not compiled again in the
+    /// crate that uses it.
+    #[must_use]
+    pub fn encode(&self) -> String {
+        serde_json::to_string(self).expect("an entry is plain data")
+    }
+
+    /// As [`Self::encode`], but returns the value.
+    #[must_use]
+    pub fn to_value(&self) -> Value {
+        serde_json::to_value(self).expect("an entry is plain data")
+    }
+
     /// Parses what serializing an entry has produced. The result is that of deserializing it.
     ///
     /// # Errors

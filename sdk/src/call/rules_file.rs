@@ -43,10 +43,7 @@ impl RulesFile {
     pub(super) fn update(&mut self, kind_index: usize, name: &str, entry: Option<&ConfigEntry>) {
         let entries = &mut self.entries[kind_index];
         match entry {
-            Some(entry) => {
-                let json = serde_json::to_vec(entry).expect("an entry is plain data");
-                entries.insert(name.to_owned(), json.into())
-            }
+            Some(entry) => entries.insert(name.to_owned(), entry.encode().into_bytes().into()),
             None => entries.remove(name),
         };
         self.is_saved = false;

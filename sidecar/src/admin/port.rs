@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -29,15 +30,27 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// What other hosts may ask for: metrics, and the probes and hooks of a kubelet.
 const PUBLIC_PATHS: [&str; 4] = ["/metrics", "/ready", "/live", "/drained"];
 
+/// Makes the response to a request. It is boxed, so that hyper is compiled once for all that respond.
+type Respond = dyn Fn(Request<RequestBody>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
+
 /// Serves until it is dropped. `respond` gets each request that its client may send.
 pub(super) async fn serve<F>(
     listener: &Listener,
     browsers: BrowserGuard,
-    respond: impl Fn(Request<RequestBody>) -> F + Clone + Send + 'static,
+    respond: impl Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
 ) -> Infallible
 where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
+    accept(
+        listener,
+        browsers,
+        Arc::new(move |request| Box::pin(respond(request))),
+    )
+    .await
+}
+
+async fn accept(listener: &Listener, browsers: BrowserGuard, respond: Arc<Respond>) -> Infallible {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let browsers = Arc::new(browsers);
     loop {
@@ -58,25 +71,22 @@ where
             }
         };
 
-        let respond = respond.clone();
+        let respond = Arc::clone(&respond);
         let browsers = Arc::clone(&browsers);
         tokio::spawn(async move {
             // A client that disconnects or stays silent is not an error.
-            let _ = serve_connection(socket, is_local, &browsers, respond).await;
+            let _ = serve_connection(socket, is_local, &browsers, &*respond).await;
             drop(permit);
         });
     }
 }
 
-async fn serve_connection<F>(
+async fn serve_connection(
     mut socket: Socket,
     is_local: bool,
     browsers: &BrowserGuard,
-    respond: impl Fn(Request<RequestBody>) -> F,
-) -> io::Result<()>
-where
-    F: Future<Output = Response<Body>>,
-{
+    respond: &Respond,
+) -> io::Result<()> {
     // A load balancer sends its header with health checks too. Its clients are never local.
     let is_relayed =
         tokio::time::timeout(HEADER_TIMEOUT, proxy_protocol::skip(&mut socket)).await??;

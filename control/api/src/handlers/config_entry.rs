@@ -148,7 +148,7 @@ pub(super) fn set_command(entry: &ConfigEntry, cas: Option<Index>) -> Command {
 
 /// The canonical JSON of an entry, as the registry stores it.
 pub(super) fn body_of(entry: &ConfigEntry) -> Text {
-    let json = serde_json::to_string(entry).expect("an entry is plain data");
+    let json = entry.encode();
     json.into()
 }
 

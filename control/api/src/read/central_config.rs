@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::config_entry::{EntryKind, central};
-use callboard_registry::{ConfigRow, Registry, Topic};
+use callboard_registry::{Registry, Topic};
 use serde_json::Value;
 
 use crate::request::call::Call;
@@ -40,12 +40,11 @@ impl CentralConfig {
 
     /// Starts merging for one response.
     pub(crate) fn merger(self, registry: &Registry) -> Merger<'_> {
-        let shown = |row: &ConfigRow| serde_json::to_value(&*row.entry).ok();
         let wanted = self == CentralConfig::Merged;
         let proxies = registry
             .config(EntryKind::ProxyDefaults, "global")
             .filter(|_| wanted)
-            .and_then(shown);
+            .map(|row| row.entry.to_value());
         Merger {
             registry: wanted.then_some(registry),
             proxies,
@@ -76,7 +75,7 @@ impl Merger<'_> {
             .to_owned();
         let service = self.services.entry(name).or_insert_with_key(|name| {
             let row = registry.config(EntryKind::ServiceDefaults, name)?;
-            serde_json::to_value(&*row.entry).ok()
+            Some(row.entry.to_value())
         });
         central::merge(proxy, self.proxies.as_ref(), service.as_ref());
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use callboard_cluster::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
 use callboard_cluster::descriptors::{Descriptor, Purpose};
+use callboard_cluster::sockets::Stream;
 use callboard_cluster::tls::Tls;
 use callboard_proto::http2::{EARLY_RESETS_MAX, STREAM_ERRORS_MAX};
 use futures_util::FutureExt as _;
@@ -280,6 +281,7 @@ async fn over_tcp(
         () = stop.cancelled() => return,
     };
 
+    let stream = Box::new(stream);
     let peer = Some(permit.address);
     let result = match is_http2 {
         // Boxed, so that a blocked HTTP/1 connection does not carry the larger state of an HTTP/2
@@ -322,12 +324,19 @@ async fn over_tls(
             return;
         }
         Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
-            Box::pin(serve_http2(&api, stream, Security::Tls, peer, stop)).await
+            Box::pin(serve_http2(
+                &api,
+                Box::new(stream),
+                Security::Tls,
+                peer,
+                stop,
+            ))
+            .await
         }
         Ok(Ok(stream)) => {
             Box::pin(serve_http1(
                 &api,
-                stream,
+                Box::new(stream),
                 Security::Tls,
                 peer,
                 &permit,
@@ -347,7 +356,7 @@ async fn over_unix(
     stop: CancellationToken,
 ) {
     let _open = api.telemetry.connection();
-    log_close(serve_http1(&api, stream, Security::None, None, &permit, stop).await);
+    log_close(serve_http1(&api, Box::new(stream), Security::None, None, &permit, stop).await);
     drop(permit);
 }
 
@@ -396,18 +405,15 @@ async fn begins_with_preface(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// Serves HTTP/1.1.
-async fn serve_http1<S>(
+/// Serves HTTP/1.1. The stream is boxed, so that hyper is compiled once for all kinds of sockets.
+async fn serve_http1(
     api: &Api,
-    stream: S,
+    stream: Box<dyn Stream>,
     security: Security,
     peer: Option<IpAddr>,
     permit: &ConnectionPermit,
     stop: CancellationToken,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+) -> io::Result<()> {
     let peer = Peer {
         address: peer,
         tls: security == Security::Tls,
@@ -465,16 +471,13 @@ where
 }
 
 /// Serves HTTP/2: concurrent requests, each in its own task.
-async fn serve_http2<S>(
+async fn serve_http2(
     api: &Arc<Api>,
-    stream: S,
+    stream: Box<dyn Stream>,
     security: Security,
     peer: Option<IpAddr>,
     stop: CancellationToken,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+) -> io::Result<()> {
     let peer = Peer {
         address: peer,
         tls: security == Security::Tls,

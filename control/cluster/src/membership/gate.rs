@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use callboard_consensus::Peer;
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::handle::Cluster;
@@ -24,7 +25,15 @@ impl Cluster {
     ///
     /// # Errors
     /// [`RequestError::Failed`] with the reason and the remedy, if the gate refuses it.
-    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), RequestError> {
+    pub(crate) fn change_voters(
+        &self,
+        change: VoterChange,
+    ) -> BoxFuture<'_, Result<(), RequestError>> {
+        // Each crate that awaits an unboxed future compiles it again, here with much of the engine.
+        Box::pin(self.change_voters_in_turn(change))
+    }
+
+    async fn change_voters_in_turn(&self, change: VoterChange) -> Result<(), RequestError> {
         // Two removals may each be safe, and stop the cluster together.
         let _turn = self.shared.voter_change.lock().await;
         let raft = &self.forwarder.raft;

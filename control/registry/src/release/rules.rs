@@ -248,7 +248,7 @@ fn is_same_service(named: &str, service: &str) -> bool {
 /// A derived entry was never written, so it has no indexes.
 fn row(entry: ConfigEntry) -> ((EntryKind, Text), ConfigRow) {
     let key = (entry.kind(), folded(entry.name()));
-    let body = serde_json::to_string(&entry).expect("an entry is plain data");
+    let body = entry.encode();
     let row = ConfigRow {
         entry: Arc::new(entry),
         body: body.into(),
