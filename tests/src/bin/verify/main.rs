@@ -9,6 +9,7 @@
 )]
 
 mod book;
+mod build_cost;
 mod docker;
 mod documented;
 mod features;

@@ -4,7 +4,7 @@ use callboard_tests::seed;
 
 use super::runs::{self, simulate, soak};
 use crate::step::Step;
-use crate::{docker, documented, features, fuzz, steps, systems};
+use crate::{build_cost, docker, documented, features, fuzz, steps, systems};
 
 /// Steps that need the same, so that the first one builds it for the others.
 pub(super) struct Group {
@@ -155,6 +155,26 @@ const COMPILER: Group = Group {
                 "control/consensus/src/messages.rs",
             ],
             length_variable: Some(fuzz::LENGTH_VARIABLE),
+        },
+        LongStep {
+            step: Step::new(
+                "install-cost",
+                "the work of installing both programs has not grown by a tenth",
+                build_cost::install,
+            ),
+            minutes: 15,
+            concerns: &["*Cargo.toml", "Cargo.lock"],
+            length_variable: Some(build_cost::COMMIT_VARIABLE),
+        },
+        LongStep {
+            step: Step::new(
+                "test-cost",
+                "the work of building the demo and the tests has not grown by a tenth",
+                build_cost::test,
+            ),
+            minutes: 20,
+            concerns: &["*Cargo.toml", "Cargo.lock"],
+            length_variable: Some(build_cost::COMMIT_VARIABLE),
         },
     ],
 };
