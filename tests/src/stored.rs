@@ -32,7 +32,7 @@ pub struct Release {
 }
 
 /// All releases, oldest first.
-pub const RELEASES: [Release; 7] = [
+pub const RELEASES: [Release; 8] = [
     Release::new("6f27ba6", "0.3.0"),
     Release::new("5d1e73a", "0.3.0"),
     Release::new("ed799add", "0.3.1"),
@@ -40,6 +40,7 @@ pub const RELEASES: [Release; 7] = [
     Release::new("1ffcaaff", "0.6.0"),
     Release::new("87f10091", "0.7.0"),
     Release::new("88843068", "0.8.0"),
+    Release::new("bb75ac1a", "0.9.0"),
 ];
 /// The newest of them, from which a rolling upgrade works.
 pub const LAST: Release = RELEASES[RELEASES.len() - 1];
