@@ -12,7 +12,7 @@ use serde_json::Value;
 const LAYERS: [&[&str]; 8] = [
     &["callboard-process", "callboard-proto"],
     &["callboard", "callboard-consensus", "callboard-registry"],
-    &["callboard-common"],
+    &["callboard-common", "callboard-features"],
     &["callboard-cluster", "callboard-diagnosis"],
     // So the command line can depend neither on the node nor on anything above it.
     &["callboard-cli", "callboard-node"],

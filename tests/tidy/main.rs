@@ -4,6 +4,7 @@
 
 mod cycles;
 mod directions;
+mod features;
 mod imports;
 mod layers;
 mod limits;
