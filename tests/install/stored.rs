@@ -22,7 +22,9 @@ fn a_released_service_is_taken_over_without_a_restart() {
     let (_, steps) = page.split_once("## Turn a directory of").unwrap();
     let (steps, _) = steps.split_once("\n## ").unwrap();
 
-    for release in since("87f10091") {
+    // Later releases have the site's file.
+    let with_units = since("87f10091").iter();
+    for release in with_units.filter(|release| !release.is_since("bb75ac1a")) {
         let mut site = with_stored_service(release.commit);
         let calls =
             "until [ -e stop ]; do curl -sS 10.0.0.1:8080; sleep 0.05; done >responses 2>&1 &";

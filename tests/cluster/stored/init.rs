@@ -13,6 +13,9 @@ use callboard_tests::{binaries, wait};
 
 use crate::default_address::configure;
 
+const AS_DEPLOYER: &str =
+    "-http-addr https://10.0.0.1:8501 -ca-file consul-agent-ca.pem -token-file deploy/deploy.token";
+const HOSTS: &str = "[hosts]\ns1 = \"10.0.0.1\"\n";
 const WEB: &str = r#"[services.web]
 hosts = ["s1"]
 command = ["/bin/app"]
@@ -32,18 +35,16 @@ fn the_directory_still_runs_its_cluster_and_knows_its_applications() {
         site.until_done("init -renew");
         site.until_done("init -client h1=10.0.0.2");
 
-        let file = succeed(&mut site.command("site import ."));
-        assert!(
-            file.starts_with("[hosts]\ns1 = \"10.0.0.1\"\nh1 ="),
-            "{file}"
-        );
+        let has_site = release.is_since("bb75ac1a");
+        let file = if has_site {
+            succeed(&mut site.command(&format!("site show {AS_DEPLOYER}")))
+        } else {
+            succeed(&mut site.command("site import ."))
+        };
+        assert!(file.starts_with(HOSTS), "{file}");
+        assert_eq!(file.contains("\nh1 ="), !has_site, "{file}");
         assert_eq!(file.contains(WEB), release.is_since("87f10091"), "{file}");
-        fs::write(site.cluster.join("site.toml"), file).expect("writing succeeds");
-        site.until_done("init -deploy");
-        site.until_done(
-            "site apply -http-addr https://10.0.0.1:8501 -ca-file consul-agent-ca.pem -token-file \
-             deploy/deploy.token",
-        );
+        site.apply(&format!("{file}\n# changed\n"));
     }
 }
 
@@ -57,7 +58,9 @@ fn record(fixture: &Fixture) {
 
     let _server = site.start_server();
     site.until_done("init -renew");
-    if fixture.release.is_since("87f10091") {
+    if fixture.release.is_since("bb75ac1a") {
+        site.apply(&format!("{HOSTS}\n{WEB}"));
+    } else if fixture.release.is_since("87f10091") {
         site.until_done("init -host s1 -service web -public 8080 -env MODE=fast -- /bin/app");
     }
 }
@@ -101,6 +104,12 @@ impl Site {
             output.status.success().then_some(())
         });
         assert!(done.is_some(), "{line}: {}", String::from_utf8_lossy(&said));
+    }
+
+    fn apply(&self, file: &str) {
+        fs::write(self.cluster.join("site.toml"), file).expect("writing succeeds");
+        self.until_done("init -deploy");
+        self.until_done(&format!("site apply {AS_DEPLOYER}"));
     }
 
     /// The server uses its files where they are, instead of the places of an installation.

@@ -27,8 +27,8 @@ struct Step {
     is_insecure: bool,
 }
 
-/// The first step is the cluster of the last release. The others are those of the changelog, after
-/// one way there and back.
+/// The first step is the cluster of the last release. After one way there and back, the others
+/// bring in a gossip key.
 fn steps() -> Vec<Step> {
     let step = |program: PathBuf, is_insecure, mut settings: Value| {
         settings["leave_on_terminate"] = false.into();
@@ -40,7 +40,7 @@ fn steps() -> Vec<Step> {
     };
     let present = |is_insecure, settings| step(binaries::control(), is_insecure, settings);
 
-    let released = step(LAST.control(), false, json!({"encrypt": ""}));
+    let released = step(LAST.control(), true, json!({"encrypt": ""}));
     vec![
         released.clone(),
         present(true, json!({"encrypt": ""})),
