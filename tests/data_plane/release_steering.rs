@@ -1,6 +1,7 @@
 //! Where a release sends the calls of each kind of caller, and what other writers do to it.
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use callboard_tests::http::Http;
@@ -29,10 +30,17 @@ pub(crate) fn versions(rows: &Value) -> Vec<String> {
 }
 
 fn until_both_are_reached(upstream: Http) {
-    wait::until_true("calls to both versions", LIMIT, || {
-        let to_new = (0..40).filter(|_| upstream.get("/").text() == "2");
-        (10..=30).contains(&to_new.count())
+    // Only zeros mean that the caller has missed the step, and not that it avoids an instance.
+    let mut counts = BTreeSet::new();
+    let reached = wait::within(LIMIT, || {
+        let to_new = (0..40).filter(|_| upstream.get("/").text() == "2").count();
+        counts.insert(to_new);
+        (10..=30).contains(&to_new).then_some(())
     });
+    assert!(
+        reached.is_some(),
+        "of 40 calls, the new version got {counts:?}"
+    );
 }
 
 fn problems_of_releases(http: Http) -> Vec<Value> {
