@@ -57,7 +57,7 @@ jobs:
         with:
           cache-on-failure: true
           cache-directories: ~/.cache/callboard-tests
-      - run: cargo verify systems
+      - run: cargo verify long systems
 
   tests:
     strategy:

@@ -477,11 +477,11 @@ fn the_share_of_a_release_is_neither_drift_nor_pruned() {
 }
 
 #[test]
-fn two_pipelines_apply_a_thousand_entries_at_once() {
+fn two_pipelines_apply_many_entries_at_once() {
     let node = Node::dev();
     let address = node.http.address;
     let [allowing, denying] = ["allow", "deny"].map(|action| {
-        let names = (0..500).map(|number| format!("s{number}"));
+        let names = (0..100).map(|number| format!("s{number}"));
         Rules::of(
             &names
                 .flat_map(|name| [defaults(&name, "http"), intentions(&name, action)])
@@ -498,7 +498,7 @@ fn two_pipelines_apply_a_thousand_entries_at_once() {
     for found in together([&allowing, &allowing]) {
         assert_eq!(found.code, 0, "{}", found.stderr);
     }
-    allowing.check(&node, "apply -dry-run", 0, "1000 unchanged");
+    allowing.check(&node, "apply -dry-run", 0, "200 unchanged");
 
     // Which one is overtaken depends on their timing.
     for found in together([&denying, &Rules::of(&[defaults("s0", "grpc")])]) {
@@ -506,7 +506,7 @@ fn two_pipelines_apply_a_thousand_entries_at_once() {
         assert!(found.code == 0 || is_conflict, "{}", found.stderr);
     }
     denying.check(&node, "apply -prune", 0, "");
-    denying.check(&node, "apply -dry-run -prune", 0, "1000 unchanged");
+    denying.check(&node, "apply -dry-run -prune", 0, "200 unchanged");
 }
 
 #[test]

@@ -367,8 +367,8 @@ fn long_grpc_in_java_follows_instances_and_rules() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn grpc_in_javascript_follows_instances_and_rules() {
+#[ignore = "needs Node.js: cargo verify long clients"]
+fn long_grpc_in_javascript_follows_instances_and_rules() {
     let program = needs::program("node");
     let modules = tools::NPM.file("node_modules");
     let package = std::fs::read(modules.join("@grpc/grpc-js-xds/package.json"))
@@ -517,8 +517,8 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
 }
 
 #[test]
-#[ignore = "needs Python packages: cargo verify"]
-fn a_client_agent_passes_streams_on_to_another_server_when_one_fails() {
+#[ignore = "needs Python packages: cargo verify long clients"]
+fn long_a_client_agent_passes_streams_on_to_another_server_when_one_fails() {
     let python = tools::PYTHON_CLIENTS.python();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let flags = ["-server", "-bootstrap-expect", "3"];

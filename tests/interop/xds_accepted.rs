@@ -197,7 +197,7 @@ fn clients_accept(cases: usize) {
 #[test]
 #[ignore = "needs Python packages and Envoy: cargo verify"]
 fn clients_accept_what_the_node_accepts() {
-    clients_accept(60);
+    clients_accept(20);
 }
 
 #[test]

@@ -14,8 +14,8 @@ use super::relay::Relay;
 use crate::run::{finish, run};
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn restarts_invent_no_conflict_and_forget_none() {
+#[ignore = "needs Consul: cargo verify long bridge"]
+fn long_restarts_invent_no_conflict_and_forget_none() {
     let pair = Pair::start();
     let mut bridge = pair.bridge();
     for (leader, command) in [(pair.old, "status"), (pair.new, "cutover")] {

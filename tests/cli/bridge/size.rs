@@ -59,8 +59,8 @@ fn tokens_arrive(count: usize, rate: u32) {
 }
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn tokens_arrive_although_reads_fail_and_are_limited() {
+#[ignore = "needs Consul: cargo verify long bridge"]
+fn long_tokens_arrive_although_reads_fail_and_are_limited() {
     tokens_arrive(200, 100);
 }
 
@@ -137,8 +137,8 @@ fn costs_stay_small(keys: usize, idle: u64) {
 }
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn an_idle_bridge_is_quiet_and_a_write_does_not_cost_the_other_keys() {
+#[ignore = "needs Consul: cargo verify long bridge"]
+fn long_an_idle_bridge_is_quiet_and_a_write_does_not_cost_the_other_keys() {
     costs_stay_small(1000, 4);
 }
 

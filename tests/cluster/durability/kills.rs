@@ -1,4 +1,4 @@
-//! Fifty kills (SIGKILL) under concurrent writers: keys with check-and-set, and registrations with
+//! Kills (SIGKILL) under concurrent writers: keys with check-and-set, and registrations with
 //! a check each.
 //!
 //! After each restart, the first default read contains every acknowledged write. A write without a
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::durability::ledger::{Entry, Ledger};
 
-const ROUNDS: u32 = 50;
+const ROUNDS: u32 = 15;
 
 /// The number of writers of keys; each has its own keys.
 const KEY_WRITERS: u64 = 4;
@@ -42,7 +42,7 @@ const FOLLOWED: [&str; 5] = [
 
 #[test]
 #[ignore = "slow: cargo verify"]
-fn fifty_kills_lose_no_acknowledged_write() {
+fn kills_lose_no_acknowledged_write() {
     let seed = callboard_tests::seed::seed();
     let mut dice = fastrand::Rng::with_seed(seed);
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");

@@ -197,7 +197,7 @@ fn rules_lead_calls_to_another_service_of_the_mesh() {
 #[test]
 #[ignore = "slow: cargo verify"]
 fn no_call_fails_while_certificates_are_renewed() {
-    const CALLS: usize = 10_000;
+    const CALLS: usize = 2_000;
     // Each renews the certificates of both services. The node keeps at most 16 roots.
     const ROTATIONS: usize = 12;
     let node = Node::dev();

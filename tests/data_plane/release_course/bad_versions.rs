@@ -90,7 +90,8 @@ fn a_lost_route_aborts_the_release_and_shows_everywhere() {
 }
 
 #[test]
-fn a_rare_route_that_always_fails_aborts_the_release() {
+#[ignore = "slow: cargo verify long releases"]
+fn long_a_rare_route_that_always_fails_aborts_the_release() {
     let site = Site::start();
     let _old = site.deploy("1", Application::good());
     let status = |path: &str| if path == "/export" { 500 } else { 200 };

@@ -54,8 +54,8 @@ fn long_a_new_lookup_may_mostly_find_nothing() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_removed_route_passes_with_the_flag_that_its_abort_prints() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_removed_route_passes_with_the_flag_that_its_abort_prints() {
     let shop = Shop::open("", "no-checkout");
     let parts = [
         "with status 404 on GET /checkout",
@@ -76,8 +76,8 @@ fn a_removed_route_passes_with_the_flag_that_its_abort_prints() {
 }
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn planned_restarts_are_no_crashes() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_planned_restarts_are_no_crashes() {
     let mut shop = Shop::open("", "");
     let mut release = shop.release(&[HALF, ANY_TIME]);
     until_printed(&release, "running at 50 %");
@@ -101,8 +101,8 @@ fn planned_restarts_are_no_crashes() {
 }
 
 #[test]
-#[ignore = "needs Chromium: cargo verify"]
-fn a_visitor_gets_the_assets_of_its_page() {
+#[ignore = "needs Chromium: cargo verify long releases"]
+fn long_a_visitor_gets_the_assets_of_its_page() {
     let _chromium = needs::program("chromium");
     let mut shop = Shop::with_edge("front");
     shop.deploy("front", "1", "a111");

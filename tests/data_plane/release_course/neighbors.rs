@@ -10,8 +10,8 @@ const PROVED: &str = "the new version does harm that comes and goes with its cal
 const STAYS: &str = "waiting for a recovery: even without calls to the new version, ";
 
 #[test]
-#[ignore = "needs Node.js: cargo verify"]
-fn a_renamed_field_that_breaks_the_caller_aborts_the_release() {
+#[ignore = "needs Node.js: cargo verify long releases"]
+fn long_a_renamed_field_that_breaks_the_caller_aborts_the_release() {
     let shop = Shop::open("", "renames-field");
     let reason = format!("is aborted: at 50 %, {PROVED}calls to its caller web fail");
     assert_ends(&mut shop.release(&[HALF, ANY_TIME]), 8, &[&reason]);

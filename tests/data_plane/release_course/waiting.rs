@@ -13,8 +13,8 @@ fn both_versions(site: &Site) -> [Application; 2] {
 }
 
 #[test]
-#[ignore = "slow: cargo verify"]
-fn a_cold_cache_has_time_to_warm_up() {
+#[ignore = "slow: cargo verify long releases"]
+fn long_a_cold_cache_has_time_to_warm_up() {
     let site = Site::start();
     let _old = site.deploy("1", Application::start(|_| (200, 20)));
     let served = AtomicU64::new(0);

@@ -270,8 +270,8 @@ fn three_hosts_move_and_one_moves_back_without_a_missed_lookup() {
 }
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn the_mirrors_of_a_killed_bridge_become_critical_on_both_sides() {
+#[ignore = "needs Consul: cargo verify long bridge"]
+fn long_the_mirrors_of_a_killed_bridge_become_critical_on_both_sides() {
     let stage = stage();
     let [consul, callboard] = stage.sides();
     callboard.put_json(
@@ -493,8 +493,8 @@ fn contents(consul: Http) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs Consul: cargo verify"]
-fn after_an_abort_consul_is_as_it_was_apart_from_the_writes_of_users() {
+#[ignore = "needs Consul: cargo verify long bridge"]
+fn long_after_an_abort_consul_is_as_it_was_apart_from_the_writes_of_users() {
     let stage = stage();
     let [consul, callboard] = stage.sides();
     let mut host = host(&stage, 1);

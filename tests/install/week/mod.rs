@@ -32,8 +32,8 @@ const READY: &str = "curl -fsS http://127.0.0.1:8500/v1/status/ready";
 const REBOOT: Duration = Duration::from_secs(20);
 
 #[test]
-#[ignore = "needs Prometheus, Node.js, and root for namespaces: cargo verify"]
-fn planned_changes_lose_no_call() {
+#[ignore = "needs Prometheus, Node.js, and root for namespaces: cargo verify long week"]
+fn long_planned_changes_lose_no_call() {
     if !roles::play() {
         Week::begin("").change([REBOOT, Duration::ZERO, Duration::ZERO]);
     }

@@ -21,7 +21,6 @@ use crate::{free_port, proxied};
 #[path = "../../../control/xds/src/build/generated_rules.rs"]
 mod generator;
 
-const CASES: u64 = 12;
 /// A share is at least a sixteenth, so Envoy's random choice seldom misses one. A round in which it
 /// does is repeated.
 const CALLS: usize = 100;
@@ -40,6 +39,16 @@ const INSTANCES: [&str; 8] = [
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_and_the_sidecar_agree_on_generated_rules() {
+    agree(0..4);
+}
+
+#[test]
+#[ignore = "needs Envoy: cargo verify long clients"]
+fn long_envoy_and_the_sidecar_agree_on_further_rules() {
+    agree(4..12);
+}
+
+fn agree(cases: std::ops::Range<u64>) {
     let node = node();
     let http = &node.http;
     let instances = INSTANCES.map(Greeter::start);
@@ -59,7 +68,7 @@ fn envoy_and_the_sidecar_agree_on_generated_rules() {
     let (_sidecar, sidecar_port) = proxied::sidecar(&node, SERVICES[0]);
     let proxies = [at(port), at(sidecar_port.parse().unwrap())];
 
-    for case in 0..CASES {
+    for case in cases {
         replace_entries(http, &mut written, entries(case));
         let mut seen = Default::default();
         let agree = wait::within(LONG, || {

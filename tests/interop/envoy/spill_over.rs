@@ -215,8 +215,8 @@ fn instance(seen: Option<&str>) -> String {
 }
 
 #[test]
-#[ignore = "needs Envoy and Python packages: cargo verify"]
-fn no_call_fails_while_all_local_instances_drain_and_return() {
+#[ignore = "needs Envoy and Python packages: cargo verify long clients"]
+fn long_no_call_fails_while_all_local_instances_drain_and_return() {
     let regions = Regions::start();
     let mut fronts = regions.fronts();
     let http = regions.servers[0].member.http;

@@ -113,8 +113,8 @@ fn compare(scenario: Scenario) -> BTreeMap<&'static str, (f64, f64)> {
 }
 
 #[test]
-#[ignore = "slow: cargo verify"]
-fn prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
+#[ignore = "slow: cargo verify long incidents"]
+fn long_prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
     println!("p99 in ms, {REQUESTS} requests or {PER_CLIENT} per client, seed {SEED}");
     print!("{:<44}", "scenario");
     for (name, _) in choosers() {

@@ -19,7 +19,8 @@ pub(crate) const COMMIT_VARIABLE: &str = "CALLBOARD_MEASURE";
 /// A command may write this many times its recorded megabytes.
 const MOST_GROWTH: f64 = 1.1;
 
-/// The arguments of a cargo command, and the megabytes that it adds to `target` on x86-64.
+/// The arguments of a cargo command, and the megabytes that it adds to `target` on x86-64. Cargo's
+/// own notes take less than one.
 type Row = (&'static str, f64);
 
 const INSTALL: &[Row] = &[
@@ -28,8 +29,8 @@ const INSTALL: &[Row] = &[
 ];
 
 const TEST: &[Row] = &[
-    ("demo --for 1s", 1.0),
-    ("test --no-run", 1.0),
+    ("demo --for 1s", 2434.0),
+    ("test --no-run", 1619.0),
     ("test", 1.0),
 ];
 

@@ -16,8 +16,8 @@ use crate::install;
 use crate::step::{self, Outcome, Stop};
 
 /// The tests that only `cargo verify long` runs.
-pub(crate) const LONG: &str = "((package(callboard-tests) or package(callboard-release)) and \
-                               test(/^upgrade::|::long_/))";
+pub(crate) const LONG: &str =
+    "((kind(test) or package(callboard-release)) and test(/^upgrade::|::long_/))";
 
 /// Nextest's exit code when all tests ran and some failed.
 const TESTS_FAILED: i32 = 100;

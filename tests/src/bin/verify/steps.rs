@@ -10,7 +10,7 @@ use callboard_tests::tools::{self, Source, Tool};
 
 use crate::install::{self, Package};
 use crate::step::{EVERY_TARGET, Outcome, Step, Stop, all, missing, run};
-use crate::{book, suites, systems};
+use crate::{book, suites};
 
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
@@ -55,12 +55,6 @@ pub(crate) const STEPS: &[Step] = &[
         "suites",
         "the suites, and the other tests that need software, root or more time",
         suites::all,
-    ),
-    // It is last, because `.ci/run` makes its builds in the background meanwhile.
-    Step::new(
-        "systems",
-        "the SDK compiles for Windows, and the workspace for macOS",
-        systems::check,
     ),
 ];
 

@@ -48,6 +48,17 @@ fn prepare(installation: Outcome) -> Outcome {
     Ok(())
 }
 
+/// The modules whose long tests have no step of their own.
+const VARIANTS: &str =
+    "acme|api|applications|change_hosts|dialogs|expensive_writes|shop|size::growth";
+
+pub(super) fn variants() -> Outcome {
+    prepare((INSTALL.run)())?;
+    tests(&format!(
+        "kind(test) and test(/^({VARIANTS})::(.*::)?long_/)"
+    ))
+}
+
 pub(super) fn quickstart() -> Outcome {
     tests("binary(=install) and test(quickstart::long_)")
 }
@@ -97,7 +108,7 @@ pub(super) fn bridge() -> Outcome {
 
 pub(super) fn console() -> Outcome {
     prepare((INSTALL.run)())?;
-    soak("console", "::long_", &[])
+    soak("console", "fleet::long_", &[])
 }
 
 pub(super) fn clients() -> Outcome {
@@ -208,7 +219,8 @@ fn tests(filter: &str) -> Outcome {
 }
 
 pub(super) fn incidents() -> Outcome {
-    let mut command = nextest::command(Build::Debug, "binary(=sdk) and test(/^gray_failures::/)")?;
+    let filter = "test(/^(gray_failures|simulation)::/)";
+    let mut command = nextest::command_for("sdk", Build::Debug, filter)?;
     nextest::run_whole(command.env("CALLBOARD_ALL_CASES", "1"))
 }
 
@@ -309,7 +321,8 @@ pub(super) fn packages() -> Outcome {
     )?;
     run(&mut cargo(&["debian"]))?;
 
-    let of_other_steps = "test(/^(quickstart|docker|kubernetes|migration|week)::/)";
+    let of_other_steps =
+        format!("test(/^(quickstart|docker|kubernetes|migration|week|{VARIANTS})::/)");
     tests(&format!(
         "binary(=install) and test(::long_) and not {of_other_steps}"
     ))

@@ -101,6 +101,16 @@ const COMPILER: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "systems",
+                "the SDK compiles for Windows, and the workspace for macOS",
+                systems::check,
+            ),
+            minutes: 6,
+            concerns: &["*.rs", "Cargo.lock"],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "wine",
                 "the SDK's first example, built for Windows, runs under Wine",
                 systems::wine::check,
@@ -202,6 +212,27 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
+                "variants",
+                "the slow variants of the suites' tests: dialogs, shops, hosts and blocking queries",
+                runs::variants,
+            ),
+            minutes: 10,
+            concerns: &[
+                "control/api/console",
+                "control/api/src/read",
+                "control/cli/src/init",
+                "control/cli/src/site",
+                "control/cluster/src/write",
+                "control/docs/*.md",
+                "examples/shop",
+                "sidecar/src/edge",
+                "tests/console",
+                "tests/install",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
                 "edge",
                 "a crowd of visitors beside nginx, and h2spec",
                 runs::edge,
@@ -283,7 +314,7 @@ const DEBUG: Group = Group {
         LongStep {
             step: Step::new(
                 "incidents",
-                "all cases of the balancer's simulated incidents",
+                "all cases of the balancer's simulated incidents, and its policies compared",
                 runs::incidents,
             ),
             minutes: 15,
@@ -294,6 +325,7 @@ const DEBUG: Group = Group {
                 "sdk/src/call",
                 "sdk/src/watch",
                 "sdk/tests/sdk/gray_failures",
+                "sdk/tests/sdk/simulation",
             ],
             length_variable: None,
         },
