@@ -2,7 +2,7 @@
 //! power of two choices.
 //!
 //! The scenarios are difficult for policies that only know their own calls: many clients with few
-//! calls each, servers of different speed, and changing speeds. `cargo test -p callboard --test sdk
+//! calls each, servers of different speed, and changing speeds. `cargo test --test sdk
 //! -- simulation::policies --include-ignored --nocapture` prints the table; with `--release`, more
 //! requests are sent.
 
