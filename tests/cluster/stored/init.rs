@@ -108,7 +108,9 @@ impl Site {
 
     fn apply(&self, file: &str) {
         fs::write(self.cluster.join("site.toml"), file).expect("writing succeeds");
-        self.until_done("init -deploy");
+        if !self.cluster.join("deploy").exists() {
+            self.until_done("init -deploy");
+        }
         self.until_done(&format!("site apply {AS_DEPLOYER}"));
     }
 
