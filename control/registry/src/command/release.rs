@@ -8,7 +8,7 @@
 
 use super::restore::RestoreCommand;
 use super::{AclCommand, AcmeCommand, Command};
-use crate::stored::{OLDEST_PEER, entry_marks};
+use crate::stored::{FIRST_WITH_SITE, OLDEST_PEER, entry_marks};
 
 /// The number of the commands that [`OLDEST_PEER`] reads.
 pub const OLDEST_COMMANDS: u32 = 8;
@@ -17,7 +17,7 @@ pub const NEWEST_COMMANDS: u32 = OLDEST_COMMANDS + RELEASES.len() as u32 - 1;
 /// The releases that added commands, one for each number from [`OLDEST_COMMANDS`] on. Each number
 /// needs a name of its own: a member skips an entry that it cannot read if it knows the name. A new
 /// name is the version of the workspace, raised in the same change.
-const RELEASES: [&str; 2] = [OLDEST_PEER, "0.9.0"];
+const RELEASES: [&str; 2] = [OLDEST_PEER, FIRST_WITH_SITE];
 
 /// The number of the commands that a member must read to apply a batch. `None` if every release
 /// reads them.

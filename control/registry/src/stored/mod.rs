@@ -7,3 +7,5 @@ pub(crate) mod row_marks;
 
 /// The oldest release whose nodes work together with this one.
 pub const OLDEST_PEER: &str = "0.8.0";
+/// The first release with a site. Log entries with its commands are marked with this name.
+pub(crate) const FIRST_WITH_SITE: &str = "0.9.0";
