@@ -440,11 +440,6 @@ impl Endpoint {
         self.probe_port.filter(|_| self.socket.is_some())
     }
 
-    /// Returns whether it declares that port, as the SDK's servers and inbound ports do.
-    pub(crate) fn reports_load(&self) -> bool {
-        self.probe_port.is_some()
-    }
-
     /// Returns the weight while passing, whatever the health.
     #[must_use]
     pub fn weight(&self) -> u32 {

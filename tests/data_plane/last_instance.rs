@@ -48,7 +48,7 @@ fn respond(
 #[test]
 fn a_handler_reaches_its_own_service_by_its_sidecar_or_another() -> io::Result<()> {
     let node = Node::dev();
-    for (service, by_own_sidecar) in [("direct", true), ("indirect", false)] {
+    for service in ["direct", "indirect", "published"] {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let port = listener.local_addr()?.port();
         let (arrived, arrivals) = mpsc::channel();
@@ -63,8 +63,18 @@ fn a_handler_reaches_its_own_service_by_its_sidecar_or_another() -> io::Result<(
         });
 
         let calling = format!("upstreams = ['{service}=0']");
-        let serving = format!("service = {{ name = '{service}', port = {port} }}");
-        let mut own = Sidecar::start(&node, &format!("{serving}\ninbound.listen = 0\n{calling}"));
+        let serving = format!("service.name = '{service}'\nservice.port = {port}");
+        let entry = if service == "published" {
+            let inbound = free_port();
+            format!(
+                "inbound.listen = '127.0.0.1:{inbound}'
+                service.address = '127.0.0.1'
+                service.published_port = {inbound}"
+            )
+        } else {
+            "inbound.listen = 0".to_owned()
+        };
+        let mut own = Sidecar::start(&node, &format!("{serving}\n{entry}\n{calling}"));
         let other = Sidecar::start(&node, &calling).ready();
         let outside = Http::new(other.port(service));
         let request = thread::spawn(move || outside.request("GET", "/outer", b""));
@@ -79,7 +89,7 @@ fn a_handler_reaches_its_own_service_by_its_sidecar_or_another() -> io::Result<(
                 upstreams.any(|it| it["instances"][0]["health"] == "critical")
             })
         });
-        next.get_or_init(|| if by_own_sidecar { &own } else { &other }.port(service));
+        next.get_or_init(|| if service == "direct" { &own } else { &other }.port(service));
 
         // The drain would take 30 s.
         own.process.wait(Duration::from_secs(20));

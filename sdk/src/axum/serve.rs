@@ -336,13 +336,10 @@ impl Registering {
         // Callers ask for the load of an instance with UDP probes. If the service already names a
         // port for them, the application responds there itself.
         let reporter = LoadReporter::new();
-        let responder = if service.is_probed() {
-            None
-        } else {
-            respond_to_load_probes(reporter.clone(), address).await
-        };
-        if let Some(responder) = &responder {
-            service = service.probed_on(responder.port());
+        let mut responder = None;
+        if !service.is_probed() {
+            responder = respond_to_load_probes(reporter.clone(), address).await;
+            service = service.probed_on(responder.as_ref().map_or(0, Responder::port));
         }
 
         let in_flight = InFlight::default();

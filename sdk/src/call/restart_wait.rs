@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::destination::CallSource;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
+use crate::load::PROBE_META;
 use crate::snapshot::Member;
 
 /// The most calls of one process that wait for one service. Further ones fail at once.
@@ -107,7 +108,8 @@ fn draining_instance(
 
     // Only our own servers finish every request that they take during a drain. But a process cannot
     // wait for its own restart.
-    if !endpoint.reports_load() || refused == Refused::Lost {
+    let has_our_server = endpoint.meta().contains_key(PROBE_META);
+    if !has_our_server || refused == Refused::Lost {
         let source = balancer.owner::<Box<dyn CallSource>>();
         let is_own = source.is_some_and(|source| source.has_registered(endpoint));
         if is_own && instance.has_refused {

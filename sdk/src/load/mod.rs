@@ -35,5 +35,6 @@ pub use self::{
     schedule::{ProbeBudget, Schedule},
 };
 
-/// The metadata key with the UDP port on which an instance responds to probes.
+/// The metadata key with the UDP port on which an instance responds to probes. A server of ours that
+/// callers cannot probe declares port 0.
 pub const PROBE_META: &str = "callboard-probe";

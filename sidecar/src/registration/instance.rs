@@ -356,9 +356,10 @@ fn service_definition(config: &ServiceConfig, inbound: Option<&InboundPorts>) ->
         service = service.named_port(config.default_port_name(), port);
         service = add_further_ports(service, config, inbound);
     }
-    if let Some(ports) = inbound.filter(|_| config.published_port.is_none()) {
+    if let Some(ports) = inbound {
         // The UDP port on which callers ask for the load of this instance. It is not published.
-        service = service.probed_on(ports.probes);
+        let is_reachable = config.published_port.is_none();
+        service = service.probed_on(if is_reachable { ports.probes } else { 0 });
     }
     if let Some(id) = &config.id {
         service = service.id(id);

@@ -131,7 +131,7 @@ fn restricted_callers(registry: &Registry, service: &str) -> Vec<String> {
     restricted
 }
 
-/// Every server of ours that responds to load probes applies the limits too.
+/// Every server of ours that declares a port for load probes applies the limits too.
 fn applies_limits(instance: &Instance) -> bool {
     instance.meta.get(PROBE_META).is_some() || instance.meta.get(LIMITS_META).is_some()
 }
