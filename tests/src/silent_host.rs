@@ -9,7 +9,8 @@ use std::time::Duration;
 pub struct SilentHost {
     /// Its address on loopback.
     pub address: SocketAddr,
-    _sockets: (TcpListener, Vec<TcpStream>),
+    listener: TcpListener,
+    _queued: Vec<TcpStream>,
 }
 
 impl SilentHost {
@@ -30,7 +31,14 @@ impl SilentHost {
             .map_while(|_| TcpStream::connect_timeout(&address, Duration::from_millis(100)).ok());
         Self {
             address,
-            _sockets: (listener, queued.collect()),
+            listener,
+            _queued: queued.collect(),
         }
+    }
+
+    /// Returns the listener, for a server that accepts from now on.
+    #[must_use]
+    pub fn into_listener(self) -> TcpListener {
+        self.listener
     }
 }

@@ -23,6 +23,7 @@ use super::telemetry;
 use crate::balance::{PickGuard, PickRequest};
 use crate::endpoint::{CallKind, DeferredCall, EndpointKey, Outcome, QueueTooLong, micros};
 use crate::error::{Attempt, CallError, Cause, Reason, Rejection};
+use crate::net::ConnectError;
 use crate::retry::{ATTEMPT, may_try_another, repeats_max};
 use crate::route::CallView;
 use crate::snapshot::Member;
@@ -402,12 +403,23 @@ impl<'a> AttemptLog<'a> {
 
     /// Picks the endpoint of a retry; none when the call has failed.
     pub(crate) fn pick_again(&mut self) -> Option<Box<PickGuard>> {
+        self.pick_again_or(None)
+    }
+
+    /// The same, but without an untried endpoint it returns to the one that has `timed_out`. One
+    /// lost packet is enough for that, or an accept queue that is full for a moment.
+    fn pick_again_or(&mut self, timed_out: Option<EndpointKey>) -> Option<Box<PickGuard>> {
         if !self.grant_retry() {
             return None;
         }
         self.fail_over();
 
-        let picked = self.pick()?;
+        let picked = self.pick().or_else(|| {
+            let has_attempts = self.attempts() < self.plan.retry.attempts();
+            let timed_out = timed_out.filter(|_| has_attempts)?;
+            self.tried.retain(|key| *key != timed_out);
+            self.pick()
+        })?;
         self.plan.destination.stats.retried();
         Some(picked)
     }
@@ -533,11 +545,15 @@ impl<'a> AttemptLog<'a> {
                 Some(Err((outcome, cause))) => {
                     // The intentions are the same at every instance.
                     let is_denied = Rejection::of(&*cause) == Some(Rejection::Denied);
+                    let has_timed_out =
+                        matches!(cause.downcast_ref(), Some(ConnectError::Timeout { .. }));
+                    let key = attempt.picked.key();
                     self.fail(attempt, outcome, Reason::Connect, cause);
+
                     if self.is_refused_in_drain() && !is_denied {
                         next = Box::pin(self.pick_after_refusal()).await;
                     } else if self.plan.retry.on_connect && !is_denied {
-                        next = self.pick_again();
+                        next = self.pick_again_or(has_timed_out.then_some(key));
                     }
                 }
                 // A call that began shortly before its deadline is not the endpoint's fault.

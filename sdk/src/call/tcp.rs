@@ -38,7 +38,7 @@ use crate::snapshot::Member;
 pub struct ConnectSettings {
     /// The timeout of one connection.
     pub timeout: Duration,
-    /// How many endpoints are tried, at most 8.
+    /// How many attempts are made, at most 8.
     pub attempts_max: usize,
     /// How connections are opened.
     pub dialer: Dialer,

@@ -14,6 +14,7 @@ use std::time::Duration;
 use callboard_tests::consul::Consul;
 use callboard_tests::http::Http;
 use callboard_tests::node::Node;
+use callboard_tests::silent_host::SilentHost;
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
@@ -28,6 +29,11 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(180);
 fn application(name: &'static str) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
+    serve(listener, name);
+    port
+}
+
+fn serve(listener: TcpListener, name: &'static str) {
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             thread::spawn(move || {
@@ -36,7 +42,6 @@ fn application(name: &'static str) -> u16 {
             });
         }
     });
-    port
 }
 
 /// Returns the name of the application that a new connection reaches.
@@ -106,6 +111,21 @@ fn a_query_outlasts_checks_that_time_out_at_the_full_accept_queue_of_its_server(
 
     served.write_all(b"!").unwrap();
     query.read_exact(&mut [0]).unwrap();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a full accept queue")]
+fn a_connection_to_the_only_instance_outlasts_one_timeout() {
+    let busy = SilentHost::start();
+    let node = Node::dev();
+    register(&node.http, "db", "busy", busy.address.port(), json!({}));
+    let settings = "upstreams = ['db=0,protocol=tcp']\ntimeouts.connect = '3s'";
+    let caller = Sidecar::start(&node, settings).ready();
+
+    let mut client = Lines::open(caller.port("db")).unwrap();
+    caller.logs(&["instance ejected"]);
+    serve(busy.into_listener(), "busy");
+    assert_eq!(client.ask("?").unwrap(), "busy");
 }
 
 #[test]
