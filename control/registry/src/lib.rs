@@ -25,7 +25,7 @@
 //! | Files | Responsible for |
 //! | --- | --- |
 //! | `row`, [`appendix`] | instances and checks in memory; the fields that rows and messages gain |
-//! | `node`, `catalog`, `address`, `decision`, `mesh`, `slot`, `coordinate` | the catalog |
+//! | `node`, `catalog`, `address`, `decision`, `mesh`, `slot`, `coordinate`, `last_resort` | the catalog |
 //! | `kv`, `session`, `lock_delay`, `txn`, `history` | keys, locks, transactions and earlier versions |
 //! | `acl`, `config_entry`, `connect`, `autopilot` | access control, rules, the CA and settings |
 //! | `query`, [`prepared_query`] | storing and evaluating prepared queries |
@@ -70,6 +70,7 @@ mod history;
 mod invariants;
 mod known_processes;
 mod kv;
+mod last_resort;
 mod lock_delay;
 mod mesh;
 mod node;

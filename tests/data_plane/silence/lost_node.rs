@@ -1,8 +1,8 @@
-//! One of three servers fails, on the host of two databases whose sidecars know no other server.
+//! A node fails or is stopped, on the host of databases whose sidecars know no other node.
 
 use std::thread;
 
-use callboard_tests::member::{Member, wait_for_voters};
+use callboard_tests::member::{Member, bootstrapped, wait_for_voters};
 use callboard_tests::wait;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -13,7 +13,19 @@ use crate::upstreams::stage::{LIMIT, Lines, Sidecar};
 const CALLER: &str = "upstreams = ['only=0,protocol=tcp', 'paired=0,protocol=tcp']
     timeouts.removed_grace = '1s'";
 
-/// The service `only` has one instance. `paired` has a second one on another host.
+/// Starts an application with its sidecar at `node`, and waits until `server` lists it as passing.
+fn instance(node: &Member, server: &Member, service: &str, id: &'static str) -> Sidecar {
+    let port = application(id);
+    let settings =
+        format!("service = {{ name = '{service}', id = '{id}', port = {port}, ttl = '3s' }}");
+    let sidecar = Sidecar::at(node.http.address, &settings, |command| command);
+    wait::until_true(id, LIMIT, || {
+        is_passing(&server.http, service, id) == Some(true)
+    });
+    sidecar
+}
+
+/// Three servers. The service `only` has one instance. `paired` has a second one on another host.
 struct Site {
     servers: [Member; 3],
     caller: Sidecar,
@@ -33,17 +45,7 @@ impl Site {
         }
         wait_for_voters(&servers);
 
-        let serve = |server: &Member, service: &str, id: &'static str| {
-            let port = application(id);
-            let settings = format!(
-                "service = {{ name = '{service}', id = '{id}', port = {port}, ttl = '3s' }}"
-            );
-            let sidecar = Sidecar::at(server.http.address, &settings, |command| command);
-            wait::until_true(id, LIMIT, || {
-                is_passing(&servers[0].http, service, id) == Some(true)
-            });
-            sidecar
-        };
+        let serve = |node, service, id| instance(node, &servers[0], service, id);
         let only = serve(&servers[2], "only", "only");
         let paired = serve(&servers[2], "paired", "paired");
 
@@ -101,6 +103,39 @@ fn no_call_fails_when_the_server_is_stopped() {
 #[test]
 fn no_call_fails_when_the_server_is_paused() {
     no_call_fails_after(Signal::STOP);
+}
+
+#[test]
+fn a_stopped_agent_stays_until_another_instance_can_take_the_calls() {
+    let data = tempfile::tempdir().unwrap();
+    let server = bootstrapped("server", data.path());
+    let [needed, spare] = ["needed", "spare"].map(|name| {
+        let agent = Member::start(name, data.path(), &[]);
+        agent.join(&server);
+        agent
+    });
+    let _sidecars = [
+        instance(&needed, &server, "only", "only"),
+        instance(&spare, &server, "paired", "paired"),
+        instance(&server, &server, "paired", "peer"),
+    ];
+    let until_removed = |service| {
+        wait::until_true(&format!("the removal of {service}"), LIMIT, || {
+            is_passing(&server.http, service, service).is_none()
+        });
+    };
+
+    needed.process.signal(Signal::TERM);
+    spare.process.signal(Signal::TERM);
+    until_removed("paired");
+    until_critical(&server.http, "only", "only");
+    thread::sleep(WATCHED_FOR);
+
+    let caller = Sidecar::at(server.http.address, CALLER, |command| command).ready();
+    assert_eq!(reached(caller.port("only")).unwrap(), "only");
+
+    let _successor = instance(&server, &server, "only", "successor");
+    until_removed("only");
 }
 
 #[test]

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use callboard_common::consul::CONSUL_SERVICE;
 use callboard_consensus::{Peer, Status};
 use callboard_proto::check::SERF_HEALTH;
-use callboard_proto::{CheckStatus, NodeName};
+use callboard_proto::instance::STARTED_META;
+use callboard_proto::{CheckStatus, InstanceId, NodeName};
 use callboard_registry::{AutopilotCommand, AutopilotSettings, Command, NodeUpdate, Registration};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -171,7 +172,7 @@ async fn round_as_leader(
     for member in members.without_former_names() {
         let first_seen = memory.first_seen.entry(member.info.raft_id);
         let seen_for = first_seen.or_insert_with(Instant::now).elapsed();
-        complete &= reconcile(term, member, seen_for).await;
+        complete &= reconcile(term, members, member, seen_for).await;
     }
 
     // The loop above cannot see members that have disappeared from the list. One that has only
@@ -254,7 +255,12 @@ async fn run_autopilot(term: &LeaderTerm, members: &MemberList) -> bool {
 }
 
 /// Does what the status of a member requires. Returns whether nothing is left to do.
-async fn reconcile(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bool {
+async fn reconcile(
+    term: &LeaderTerm,
+    members: &MemberList,
+    member: &Member,
+    seen_for: Duration,
+) -> bool {
     let local = member.info.raft_id == term.local_member().raft_id;
     match member.status {
         MemberStatus::Alive if local => update_address(term, &member.info).await,
@@ -264,12 +270,7 @@ async fn reconcile(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bo
         }
         MemberStatus::Leaving => true,
         MemberStatus::Failed | MemberStatus::Left if local => true,
-        MemberStatus::Failed
-            if term
-                .gossip()
-                .statement(member.info.raft_id)
-                .is_some_and(|stated| stated.terminated) =>
-        {
+        MemberStatus::Failed if has_ended_for_good(term, members, member) => {
             let leave = Broadcast::Leave {
                 name: member.info.name.clone(),
                 incarnation: member.info.incarnation,
@@ -283,6 +284,30 @@ async fn reconcile(term: &LeaderTerm, member: &Member, seen_for: Duration) -> bo
         MemberStatus::Failed => fail(term, &member.name).await,
         MemberStatus::Left => remove(term, &member.info).await,
     }
+}
+
+/// Returns whether a member that is down was stopped by SIGTERM, and no caller needs its rows.
+///
+/// The SDK and the sidecar deregister when they stop. So an instance of theirs that is still listed
+/// has outlasted its node, and stays as a silent one until another can take its calls.
+fn has_ended_for_good(term: &LeaderTerm, members: &MemberList, member: &Member) -> bool {
+    let stated = term.gossip().statement(member.info.raft_id);
+    if !stated.is_some_and(|stated| stated.terminated) {
+        return false;
+    }
+
+    let registry = term.registry();
+    let node = &member.name;
+    let is_in_maintenance = registry.has_said_no(node, &InstanceId::none());
+
+    // The catalog may not show yet that this node is down, or one that was stopped with it.
+    let is_down = |node: &NodeName| members.get(node.as_str()).is_some_and(|it| !it.is_up());
+    let is_needed = registry.instances_on(node).any(|instance| {
+        instance.meta.get(STARTED_META).is_some()
+            && !registry.has_said_no(node, &instance.id)
+            && registry.nodes_of_stand_ins(instance).all(is_down)
+    });
+    is_in_maintenance || !is_needed
 }
 
 /// Adds a member to the Raft cluster, unless it is a client agent without a copy of the registry.

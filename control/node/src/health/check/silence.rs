@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use callboard_proto::check::SERF_HEALTH;
 use callboard_proto::condition::{Cause, Condition};
 use callboard_proto::instance::STARTED_META;
-use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName};
+use callboard_proto::{CheckStatus, Instance, NodeName};
 use callboard_registry::{CheckRow, Command, Registry};
 
 /// Returns whether the instance of a critical check is only silent, and no healthy instance of its
@@ -24,18 +24,10 @@ pub(super) fn is_last_resort(registry: &Registry, check: &CheckRow) -> bool {
     let agent = registry.check(node, SERF_HEALTH);
     let is_node_silent = agent.is_some_and(|agent| agent.status == CheckStatus::Critical);
     let is_of_sdk = silent.meta.get(STARTED_META).is_some();
-    let has_said_no = registry.checks_of(node, &silent.id).any(|check| {
-        check.status == CheckStatus::Critical && check.details.condition.cause != Cause::Expired
-    });
-    if has_said_no || !(is_node_silent || is_of_sdk) {
-        return false;
-    }
 
-    !registry.service(&silent.service).any(|(node, peer)| {
-        silent.tags.iter().all(|tag| peer.tags.contains(tag))
-            && passes(registry, &node.name, &peer.id)
-            && passes(registry, &node.name, &InstanceId::none())
-    })
+    (is_node_silent || is_of_sdk)
+        && !registry.has_said_no(node, &silent.id)
+        && registry.nodes_of_stand_ins(silent).next().is_none()
 }
 
 /// Returns the commands that mark a silent instance's process as ended, wherever a later process has
@@ -78,7 +70,7 @@ fn latest_by_address<'a>(
 ) -> HashMap<(&'a str, u16), &'a Instance> {
     let mut latest: HashMap<_, &Instance> = HashMap::new();
     for instance in registry.instances_on(node) {
-        if instance.port == 0 || !passes(registry, node, &instance.id) {
+        if instance.port == 0 || !registry.passes(node, &instance.id) {
             continue;
         }
         let known = latest
@@ -96,9 +88,4 @@ fn displaces(listener: &Instance, silent: &Instance) -> bool {
     let started = silent.meta.get(STARTED_META);
     let is_same_process = started.is_some() && started == listener.meta.get(STARTED_META);
     listener.created > silent.created && listener.service != silent.service && !is_same_process
-}
-
-fn passes(registry: &Registry, node: &NodeName, instance: &InstanceId) -> bool {
-    let mut checks = registry.checks_of(node, instance);
-    checks.all(|check| check.status != CheckStatus::Critical)
 }
