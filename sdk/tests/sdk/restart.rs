@@ -1,19 +1,23 @@
 //! The drain of the last instance: it serves on while it waits, also the calls of its own handlers.
 
+use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::post;
 use callboard::axum::Serve;
-use callboard::balance::Policy;
+use callboard::balance::{Endpoint, Policy};
 use callboard::call::{CallError, ConnectSettings, Connector, HttpService, HttpSettings, Reason};
 use callboard::http::Protocol;
 use callboard::testing::Registry;
+use callboard::tower::BalanceLayer;
 use callboard::{Client, Drain, Service};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::adapters::serve::{listener, start};
 
@@ -242,6 +246,12 @@ async fn without_the_wait_calls_and_connections_fail_at_once() {
     let http = caller(&client, "web", settings);
     let settings = ConnectSettings::default().wait_for_restart(false);
     let tcp = Connector::with(http.balancer().clone(), settings, Default::default());
+    let maker = service_fn(async |_: Arc<Endpoint>| {
+        io::Result::Ok(service_fn(async |()| io::Result::Ok(())))
+    });
+    let layered = BalanceLayer::new(http.balancer().clone())
+        .wait_for_restart(false)
+        .layer(maker);
     http.balancer().ready().await;
 
     web.drain().await;
@@ -258,5 +268,6 @@ async fn without_the_wait_calls_and_connections_fail_at_once() {
         tcp.connect(&any).await.unwrap_err().reason,
         Reason::NoEndpoint
     );
+    layered.oneshot(()).await.unwrap_err();
     assert!(began.elapsed() < Duration::from_secs(5));
 }
