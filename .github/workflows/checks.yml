@@ -40,7 +40,8 @@ jobs:
         with:
           cache-on-failure: true
           cache-directories: ~/.cache/callboard-tests
-      - run: cargo verify fmt workflows package deny doc book clippy
+      - run: cargo verify fmt workflows deny book clippy
+      - run: cargo verify long doc package
 
   systems:
     runs-on: ubuntu-24.04

@@ -1,5 +1,5 @@
 //! The pages that the documentation includes link to no files. rustdoc itself checks the links to
-//! items, in `cargo verify doc`.
+//! items, in `cargo verify long doc`.
 
 use std::fs;
 use std::path::Path;

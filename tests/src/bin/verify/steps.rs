@@ -17,27 +17,9 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("fmt", "the sources are formatted", fmt),
     Step::new("workflows", "actionlint accepts the workflows", workflows),
     Step::new(
-        "package",
-        "every package contains its sources, readme and licences",
-        package,
-    ),
-    Step::new(
         "deny",
         "licences, sources and advisories of the dependencies",
         deny,
-    ),
-    Step::new(
-        "doc",
-        "the documentation of the SDK builds without warnings",
-        || {
-            doc(&[
-                "--package",
-                "callboard",
-                "--package",
-                "callboard-proto",
-                "--all-features",
-            ])
-        },
     ),
     Step::new(
         "book",
@@ -123,24 +105,6 @@ fn clippy() -> Outcome {
             .args(targets)
             .args(["--", "-D", "warnings"]))
     }))
-}
-
-/// Builds the documentation of the packages that the arguments select.
-pub(crate) fn doc(packages: &[&str]) -> Outcome {
-    Ok(run(cargo(&["doc", "--quiet", "--no-deps", "--lib"])
-        .args(packages)
-        .env("RUSTDOCFLAGS", "-D warnings"))?)
-}
-
-/// Only assembles the packages. `cargo verify long quickstart` compiles those of the SDK.
-fn package() -> Outcome {
-    Ok(run(&mut cargo(&[
-        "package",
-        "--quiet",
-        "--workspace",
-        "--no-verify",
-        "--allow-dirty",
-    ]))?)
 }
 
 /// Advisories are skipped when their database cannot be downloaded; everything else is required.

@@ -11,7 +11,7 @@ use callboard_tests::tools::{self, Tool};
 
 use crate::install::{self, Package};
 use crate::nextest::{self, Build};
-use crate::step::{Outcome, Stop, run};
+use crate::step::{Outcome, Stop, all, run};
 use crate::steps::INSTALL;
 
 const CLIENT_PACKAGES: &[Package] = &[
@@ -46,6 +46,22 @@ fn prepare(installation: Outcome) -> Outcome {
     };
     println!("   {problem}");
     Ok(())
+}
+
+/// Builds the documentation of the SDK with all its features, and that of the workspace.
+pub(super) fn doc() -> Outcome {
+    let sdk = ["-p", "callboard", "-p", "callboard-proto", "--all-features"];
+    all([&sdk[..], &["--workspace"]].map(|packages| {
+        run(cargo(&["doc", "--quiet", "--no-deps", "--lib"])
+            .args(packages)
+            .env("RUSTDOCFLAGS", "-D warnings"))
+    }))
+}
+
+/// Only assembles the packages. [`quickstart`] compiles those of the SDK.
+pub(super) fn package() -> Outcome {
+    let mut command = cargo(&["package", "--quiet", "--workspace"]);
+    Ok(run(command.args(["--no-verify", "--allow-dirty"]))?)
 }
 
 /// The modules whose long tests have no step of their own.

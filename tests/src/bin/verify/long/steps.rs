@@ -4,7 +4,7 @@ use callboard_tests::seed;
 
 use super::runs::{self, simulate, soak};
 use crate::step::Step;
-use crate::{build_cost, docker, documented, features, fuzz, steps, systems};
+use crate::{build_cost, docker, documented, features, fuzz, systems};
 
 /// Steps that need the same, so that the first one builds it for the others.
 pub(super) struct Group {
@@ -93,10 +93,26 @@ const COMPILER: Group = Group {
             step: Step::new(
                 "doc",
                 "the documentation of all packages builds without warnings",
-                || steps::doc(&["--workspace"]),
+                runs::doc,
             ),
-            minutes: 5,
-            concerns: &["control/*.rs", "sidecar/src", "sdk/src", "proto/src"],
+            minutes: 10,
+            concerns: &[
+                "control/*.rs",
+                "sidecar/src",
+                "sdk/src",
+                "sdk/docs/*.md",
+                "proto/src",
+            ],
+            length_variable: None,
+        },
+        LongStep {
+            step: Step::new(
+                "package",
+                "every package contains its sources, readme and licences",
+                runs::package,
+            ),
+            minutes: 1,
+            concerns: &["*Cargo.toml"],
             length_variable: None,
         },
         LongStep {
