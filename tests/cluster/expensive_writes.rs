@@ -93,8 +93,8 @@ fn send(http: Http, token: &str, method: &str, path: &str, body: &str) -> Reply 
 }
 
 #[test]
-#[ignore = "slow: cargo verify long variants"]
-fn long_no_write_deposes_the_leader() {
+#[ignore = "slow: cargo verify"]
+fn no_write_deposes_the_leader() {
     let directory = tempfile::tempdir().unwrap();
     let tokens = json!({"initial_management": MANAGEMENT, "agent_recovery": RECOVERY});
     let settings =

@@ -67,8 +67,8 @@ fn access_control() -> Value {
 }
 
 #[test]
-#[ignore = "needs Chromium and nginx: cargo verify long variants"]
-fn long_no_dialog_loses_a_change_of_another_client_at_an_agent_behind_a_proxy() {
+#[ignore = "needs Chromium and nginx: cargo verify"]
+fn no_dialog_loses_a_change_of_another_client_at_an_agent_behind_a_proxy() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings = json!({
         "ui_config": {"enabled": true},
@@ -110,8 +110,8 @@ fn long_no_dialog_loses_a_change_of_another_client_at_an_agent_behind_a_proxy() 
 
 /// Access control, rules and intentions are written in the primary, which has other indexes.
 #[test]
-#[ignore = "needs Chromium: cargo verify long variants"]
-fn long_no_dialog_loses_a_change_of_another_client_in_a_secondary_datacenter() {
+#[ignore = "needs Chromium: cargo verify"]
+fn no_dialog_loses_a_change_of_another_client_in_a_secondary_datacenter() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let [one, two] = ["dc1", "dc2"].map(|name| {
         let settings = json!({

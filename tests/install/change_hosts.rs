@@ -58,8 +58,8 @@ fn a_host_joins_with_one_pasted_command_and_leaves_nothing_behind() {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo verify long variants"]
-fn long_init_adds_removes_and_replaces_servers() {
+#[ignore = "needs root for namespaces: cargo verify"]
+fn init_adds_removes_and_replaces_servers() {
     let mut site = cluster();
     let page = read(PAGE).unwrap();
     let (_, rest) = page.split_once("## Add a server").unwrap();

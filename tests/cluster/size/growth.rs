@@ -93,7 +93,7 @@ fn a_traffic_report_is_bounded_and_keeps_what_fails() {
 }
 
 #[test]
-#[ignore = "slow: cargo verify long variants"]
-fn long_a_job_does_not_cost_the_decisions_about_earlier_jobs() {
+#[ignore = "slow: cargo verify"]
+fn a_job_does_not_cost_the_decisions_about_earlier_jobs() {
     assert_cost_stays(Change::DrainedJob, 900);
 }

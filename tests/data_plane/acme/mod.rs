@@ -242,8 +242,8 @@ fn a_refused_order_is_explained_and_no_other_edge_repeats_it_early() {
 }
 
 #[test]
-#[ignore = "needs Pebble: cargo verify long variants"]
-fn long_many_hosts_with_long_chains_are_served_after_a_trial_with_another_ca() {
+#[ignore = "needs Pebble: cargo verify"]
+fn many_hosts_with_long_chains_are_served_after_a_trial_with_another_ca() {
     const HOSTS: usize = 110;
     let node = Node::dev();
     let _web = start_web(node.http);

@@ -42,8 +42,8 @@ fn source(name: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs gunicorn, nftables, and root for namespaces: cargo verify long variants"]
-fn long_gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
+#[ignore = "needs gunicorn, nftables, and root for namespaces: cargo verify"]
+fn gunicorn_gets_its_user_its_variables_and_a_release_behind_closed_ports() {
     needs::program("gunicorn3");
     needs::program("nft");
     let mut site = cluster();

@@ -7,8 +7,8 @@ use crate::hosts::LIMIT;
 use crate::site::OWN;
 
 #[test]
-#[ignore = "needs Chromium, Node.js, Redis, and root for namespaces: cargo verify long variants"]
-fn long_a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release() {
+#[ignore = "needs Chromium, Node.js, Redis, and root for namespaces: cargo verify"]
+fn a_browser_orders_through_two_edges_that_outlast_a_renewal_and_a_bad_release() {
     needs::program("chromium");
     needs::program("openssl");
     let mut shop = Shop::secure();

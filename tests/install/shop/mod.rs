@@ -33,8 +33,8 @@ const CUSTOMERS: [&str; 2] = [
 ];
 
 #[test]
-#[ignore = "needs Node.js, Redis, and root for namespaces: cargo verify long variants"]
-fn long_the_plain_shop_loses_no_order_when_a_copy_replaces_another() {
+#[ignore = "needs Node.js, Redis, and root for namespaces: cargo verify"]
+fn the_plain_shop_loses_no_order_when_a_copy_replaces_another() {
     let mut shop = Shop::plain();
     shop.open(&[FRONT_END]);
     shop.change(PAGE, "Run two copies");

@@ -342,8 +342,8 @@ fn blocking_queries_end_exactly_when_their_data_changes() {
 }
 
 #[test]
-#[ignore = "slow: cargo verify long variants"]
-fn long_with_access_control_blocking_queries_end_exactly_when_their_data_changes() {
+#[ignore = "slow: cargo verify"]
+fn with_access_control_blocking_queries_end_exactly_when_their_data_changes() {
     random_writes(&mut World::new(true));
 }
 
@@ -465,8 +465,8 @@ fn with_many_writers_all_clients_see_the_same_history() {
 }
 
 #[test]
-#[ignore = "slow: cargo verify long variants"]
-fn long_with_access_control_and_many_writers_all_clients_see_the_same_history() {
+#[ignore = "slow: cargo verify"]
+fn with_access_control_and_many_writers_all_clients_see_the_same_history() {
     many_writers(&mut World::new(true));
 }
 

@@ -7,16 +7,22 @@ use serde_json::Value;
 use crate::nextest::{self, ALL_BINARIES, Build, LONG, nextest};
 use crate::step::{Outcome, Stop, json, metadata};
 
+const SLOW_TESTS: &str = include_str!("../../../slow-tests.txt");
+
 /// Runs every test that neither `cargo test` nor a long step runs.
 pub(crate) fn all() -> Outcome {
-    let listing = json(
-        nextest("list")?
-            .args(ALL_BINARIES)
-            .arg("--message-format=json"),
-    )?;
-    let left_out = left_out_by_cargo_test(&listing, &names()?);
-    let filter = format!("({}) and not {LONG}", left_out.join(" or "));
+    let listing = listing()?;
+    let left_out = left_out_by_cargo_test(&listing, &names()?).join(" or ");
+    let slow = listed_tests(SLOW_TESTS, &listing)?.join(" or ");
+
+    let filter = format!("({left_out}) and not {LONG} and not ({slow})");
     nextest::run(&mut nextest::command(Build::Debug, &filter)?)
+}
+
+/// Runs the tests in `slow-tests.txt`.
+pub(crate) fn slow() -> Outcome {
+    let filter = listed_tests(SLOW_TESTS, &listing()?)?.join(" or ");
+    nextest::run_whole(&mut nextest::command(Build::Debug, &filter)?)
 }
 
 /// Runs all tests of a test binary or of one of its top modules, apart from the long ones.
@@ -37,6 +43,37 @@ pub(crate) fn at_agent() -> Outcome {
         "test(/^(go::the_go_client|intro::|javascript::the_watch|tools::curl_uses_the_api)/)";
     let mut command = nextest::command_for("interop", Build::Debug, filter)?;
     nextest::run(command.env(AT_AGENT_VARIABLE, "1"))
+}
+
+fn listing() -> Result<Value, Stop> {
+    let mut command = nextest("list")?;
+    command.args(ALL_BINARIES).arg("--message-format=json");
+    Ok(json(&mut command)?)
+}
+
+/// Returns a filter expression for each line of a list, which must name a test of nextest's listing.
+fn listed_tests(list: &str, listing: &Value) -> Result<Vec<String>, Stop> {
+    let mut expressions = Vec::new();
+    let mut unknown = Vec::new();
+    for line in list.lines().filter(|line| !line.starts_with('#')) {
+        let (binary, name) = line.split_once(' ').unwrap_or_default();
+        let mut binaries = listing["rust-suites"].as_object().into_iter().flatten();
+        let found = binaries
+            .find(|(_, it)| it["binary-name"] == binary && it["testcases"].get(name).is_some());
+
+        match found {
+            Some((id, _)) => expressions.push(format!("(binary_id(={id}) and test(={name}))")),
+            None => unknown.push(line),
+        }
+    }
+
+    if !unknown.is_empty() {
+        return Err(Stop::Failed(format!(
+            "tests/slow-tests.txt names tests that do not exist:\n{}",
+            unknown.join("\n")
+        )));
+    }
+    Ok(expressions)
 }
 
 /// The names of the suites: the test binaries with `test = false`.
@@ -78,6 +115,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_listed_test_must_exist() {
+        let listing = json!({"rust-suites": {
+            "tests::node": {"binary-name": "node", "testcases": {"dns::slow": {}}},
+        }});
+
+        let expressions = listed_tests("# A comment.\nnode dns::slow\n", &listing);
+        let expected = "(binary_id(=tests::node) and test(=dns::slow))";
+        assert!(matches!(expressions.as_deref(), Ok([only]) if only == expected));
+        for line in ["node dns::renamed", "cli dns::slow", "node"] {
+            assert!(listed_tests(line, &listing).is_err(), "{line}");
+        }
+    }
 
     #[test]
     fn whole_suites_and_the_ignored_tests_of_other_binaries_are_selected() {

@@ -13,6 +13,7 @@ use crate::install::{self, Package};
 use crate::nextest::{self, Build};
 use crate::step::{Outcome, Stop, all, run};
 use crate::steps::INSTALL;
+use crate::suites;
 
 const CLIENT_PACKAGES: &[Package] = &[
     ("victoria-metrics", "victoria-metrics"),
@@ -64,15 +65,9 @@ pub(super) fn package() -> Outcome {
     Ok(run(command.args(["--no-verify", "--allow-dirty"]))?)
 }
 
-/// The modules whose long tests have no step of their own.
-const VARIANTS: &str =
-    "acme|api|applications|change_hosts|dialogs|expensive_writes|shop|size::growth";
-
-pub(super) fn variants() -> Outcome {
+pub(super) fn slow() -> Outcome {
     prepare((INSTALL.run)())?;
-    tests(&format!(
-        "kind(test) and test(/^({VARIANTS})::(.*::)?long_/)"
-    ))
+    suites::slow()
 }
 
 pub(super) fn quickstart() -> Outcome {
@@ -337,8 +332,7 @@ pub(super) fn packages() -> Outcome {
     )?;
     run(&mut cargo(&["debian"]))?;
 
-    let of_other_steps =
-        format!("test(/^(quickstart|docker|kubernetes|migration|week|{VARIANTS})::/)");
+    let of_other_steps = "test(/^(quickstart|docker|kubernetes|migration|week)::/)";
     tests(&format!(
         "binary(=install) and test(::long_) and not {of_other_steps}"
     ))

@@ -228,23 +228,12 @@ const DEBUG: Group = Group {
         },
         LongStep {
             step: Step::new(
-                "variants",
-                "the slow variants of the suites' tests: dialogs, shops, hosts and blocking queries",
-                runs::variants,
+                "slow",
+                "the tests of the suites that tests/slow-tests.txt lists",
+                runs::slow,
             ),
-            minutes: 10,
-            concerns: &[
-                "control/api/console",
-                "control/api/src/read",
-                "control/cli/src/init",
-                "control/cli/src/site",
-                "control/cluster/src/write",
-                "control/docs/*.md",
-                "examples/shop",
-                "sidecar/src/edge",
-                "tests/console",
-                "tests/install",
-            ],
+            minutes: 45,
+            concerns: &["*.rs", "control/api/console", "control/docs/*.md"],
             length_variable: None,
         },
         LongStep {
