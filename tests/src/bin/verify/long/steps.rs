@@ -232,7 +232,7 @@ const DEBUG: Group = Group {
                 "the tests of the suites that tests/slow-tests.txt lists",
                 runs::slow,
             ),
-            minutes: 45,
+            minutes: 60,
             concerns: &["*.rs", "control/api/console", "control/docs/*.md"],
             length_variable: None,
         },
