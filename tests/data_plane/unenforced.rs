@@ -85,6 +85,17 @@ fn callers_obey_an_intention_outside_the_mesh_also_without_the_registry() {
         ],
     );
     assert_eq!(cached.upstream("db").get("/").status, 403);
+
+    // The same holds if the registry no longer knows the token.
+    let data = tempfile::tempdir().unwrap();
+    let guarded = Node::guarded(data.path(), json!({"default_policy": "deny"}));
+    let token = data.path().join("deleted-token");
+    std::fs::write(&token, "6c1d5c3e-0000-4000-8000-000000000000").unwrap();
+    let mut arguments = vec!["--service", "web", "--upstream", "db"];
+    arguments.extend(["--cache-dir", cache.path().to_str().unwrap()]);
+    arguments.extend(["--token-file", token.to_str().unwrap()]);
+    let refused = Sidecar::start(&guarded, &arguments);
+    assert_eq!(refused.upstream("db").get("/").status, 403);
     assert_eq!(database.requests(), served);
 }
 

@@ -165,10 +165,10 @@ impl CallerIntentions {
                 // A failure keeps what is known.
                 Some(Update::Changed(_) | Update::Unchanged) => continue,
                 Some(Update::Failed(_)) | None if known.is_some() => continue,
-                // The registry does not show intentions to this client.
-                Some(Update::Failed(error)) if !error.is_retryable() => {
+                // The registry does not show intentions to this client. If it once did, the cached
+                // ones apply, because losing a right must not lift a denial.
+                Some(Update::Failed(error)) if !error.is_retryable() && cached.is_none() => {
                     self.publish(Policies::without(Progress::Known, is_named));
-                    cached = None;
                     continue;
                 }
                 Some(Update::Failed(_)) | None => {
