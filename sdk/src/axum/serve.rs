@@ -554,13 +554,12 @@ impl Server {
             std::future::pending::<()>().await;
         };
         let in_flight = || {
-            let requests = self.in_flight.count();
-            let has_other_work = !self.unsent.is_empty() || has_busy_upgrades.load(Relaxed);
-            requests.max(usize::from(has_other_work))
+            let requests = (self.in_flight.count()).max(usize::from(!self.unsent.is_empty()));
+            requests + usize::from(has_busy_upgrades.load(Relaxed))
         };
 
         tokio::select! {
-            () = self.gate.serve_on(time, in_flight) => {}
+            () = self.gate.serve_on(time, &in_flight) => {}
             () = watching_upgrades => {}
         }
     }

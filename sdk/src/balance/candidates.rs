@@ -1,8 +1,8 @@
 //! Which endpoints of a snapshot a balancer considers at all.
 //!
 //! In this order: the filter of the settings, the subset of this client, and panic mode, in which
-//! critical endpoints join because too few healthy ones are left. Pure; called by `localities` when
-//! a picker is built.
+//! critical endpoints join because too few healthy ones are left. Pure; called when a picker is built,
+//! and by a call that can reach none of the candidates.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use super::endpoint_set::EndpointSet;
 use super::role::Role;
 use super::settings::BalancerSettings;
 use super::subset::{Ordinal, ServerPlace, Subset};
+use crate::endpoint::EndpointKey;
 use crate::snapshot::{Member, Snapshot};
 
 /// A position in the snapshot with its endpoint.
@@ -51,8 +52,7 @@ pub(super) fn candidates(
         .order()
         .iter()
         .filter_map(|at| snapshot.member(*at as usize).map(|member| (*at, member)))
-        .filter(|(_, member)| !is_drained(member) && meets_filter(settings, member))
-        .filter(|(_, member)| !role.excludes(member.endpoint()) && !member.has_ended())
+        .filter(|(_, member)| is_considered(settings, role, member))
         .collect();
     if let Some(size) = settings.subset {
         let places = rows.iter().map(|row| place_of(snapshot, row)).collect();
@@ -69,8 +69,7 @@ pub(super) fn candidates(
     // A critical endpoint has an effective weight of 0, so `part` leaves it out. Steps 3 and 4
     // give it its configured weight instead.
     let weighted = rows.into_iter().map(|(at, member)| {
-        let may_serve = member.endpoint().is_busy || member.endpoint().is_silent();
-        let is_last_resort = healthy == 0 && may_serve;
+        let is_last_resort = healthy == 0 && may_serve(member);
         let weight = match member.endpoint().weight_effective() {
             0 if is_panic || is_last_resort => member.endpoint().weight(),
             weight => weight,
@@ -78,6 +77,33 @@ pub(super) fn candidates(
         (at, weight)
     });
     EndpointSet::part(Arc::clone(snapshot), weighted)
+}
+
+/// Returns a busy or silent endpoint that a call has not `tried`, if there are healthy ones and none
+/// of them can be reached.
+pub(super) fn last_resort(
+    settings: &BalancerSettings,
+    snapshot: &Snapshot,
+    role: &Role,
+    tried: &[EndpointKey],
+) -> Option<Arc<Member>> {
+    let eligible = snapshot.eligible_len() as usize;
+    if eligible == 0 || eligible == snapshot.members().len() {
+        return None;
+    }
+
+    let reachable = (snapshot.members().iter())
+        .filter(|member| is_considered(settings, role, member) && !member.stats().is_unreachable());
+    let mut left = Vec::new();
+    for member in reachable {
+        if is_healthy(member) {
+            return None;
+        }
+        if may_serve(member) && !tried.contains(&member.stats().key()) {
+            left.push(member);
+        }
+    }
+    fastrand::choice(left).cloned()
 }
 
 /// Returns the rows in a client's subset, or all rows if none of those is healthy.
@@ -111,9 +137,17 @@ fn is_below_panic_threshold(settings: &BalancerSettings, healthy: usize, total: 
     (healthy as u64) * 100 < total as u64 * percent
 }
 
-fn meets_filter(settings: &BalancerSettings, member: &Member) -> bool {
+fn is_considered(settings: &BalancerSettings, role: &Role, member: &Member) -> bool {
     let filter = settings.only.as_ref();
-    filter.is_none_or(|filter| filter.meets(member.endpoint()))
+    !is_drained(member)
+        && filter.is_none_or(|filter| filter.meets(member.endpoint()))
+        && !role.excludes(member.endpoint())
+        && !member.has_ended()
+}
+
+/// Reports whether no check of a critical endpoint has said no.
+fn may_serve(member: &Member) -> bool {
+    member.endpoint().is_busy || member.endpoint().is_silent()
 }
 
 /// Reports whether an endpoint has no weight now, and would have none while passing.

@@ -92,9 +92,15 @@ impl Balancer {
         if listed == 0 {
             return Some("the registry lists no instance of the service".into());
         }
-        if snapshot.eligible_len() == 0 {
-            return Some(format!("none of its {listed} instances is passing").into());
+        if snapshot.eligible_len() > 0 {
+            return None;
         }
-        None
+
+        let mut text = format!("none of its {listed} instances is passing");
+        if snapshot.members().iter().any(|member| member.has_ended()) {
+            text += "; one has closed its port and the registry has not heard from it since, so \
+                     another program may have that port now";
+        }
+        Some(text.into())
     }
 }

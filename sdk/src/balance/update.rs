@@ -9,12 +9,12 @@
 use std::sync::Arc;
 
 use super::balancer::{Balancer, Current, Newest, Shared};
-use super::candidates::candidates;
+use super::candidates::{candidates, last_resort};
 use super::localities::Localities;
 use super::restart::DrainingInstance;
 use super::subset::Ordinal;
-use crate::endpoint::Endpoint;
-use crate::snapshot::Snapshot;
+use crate::endpoint::{Endpoint, EndpointKey};
+use crate::snapshot::{Member, Snapshot};
 
 impl Balancer {
     /// Returns whether its last instance restarts.
@@ -27,6 +27,22 @@ impl Balancer {
     /// Returns whether another instance has taken the role for which it has chosen an endpoint.
     pub(crate) fn is_replaced(&self, endpoint: &Endpoint) -> bool {
         self.shared.role.lock().is_replaced(endpoint)
+    }
+
+    /// Returns a busy or silent endpoint that a call has not `tried`, if no healthy one can be reached.
+    pub(crate) fn last_resort(&self, tried: &[EndpointKey]) -> Option<Arc<Member>> {
+        loop {
+            let newest = self.shared.newest.lock().clone();
+            let role = self.shared.role.lock();
+            let member = last_resort(self.settings(), &newest.snapshot, &role, tried)?;
+            drop(role);
+            if newest.is_built {
+                return Some(member);
+            }
+
+            // Only the build tells the role of a promotion in this snapshot.
+            self.build_picker();
+        }
     }
 
     /// Returns its last instance, if that still drains.

@@ -17,7 +17,7 @@ use super::deadline::Deadline;
 use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::reported;
-use super::restart_wait::{Next, Refused, WaitError, until_callable};
+use super::restart_wait::{Next, OWN_CALL, Refused, WaitError, is_own, until_callable};
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::{PickGuard, PickRequest};
@@ -30,6 +30,8 @@ use crate::snapshot::Member;
 
 /// A pick ends after this many endpoints whose queue is too long. Hardly any other has room then.
 const LONG_QUEUES_MAX: usize = 16;
+/// A call that returns to a busy endpoint waits for this many connect timeouts.
+const BUSY_CONNECT_TIMEOUTS: u32 = 10;
 
 /// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
 pub(crate) struct AttemptLog<'a> {
@@ -68,6 +70,8 @@ pub(crate) struct AttemptLog<'a> {
     waited: Option<Result<(), WaitError>>,
     /// Set while its attempt goes to an instance that drains.
     in_drain: Option<Refused>,
+    /// Whether it has tried every endpoint, and now returns to them.
+    is_second_round: bool,
 }
 
 /// An attempt that has begun.
@@ -78,6 +82,8 @@ pub(crate) struct OpenAttempt {
     pub(super) begun: Instant,
     /// 1 for the first attempt of a call.
     number: usize,
+    /// Whether it goes to this process, which drains.
+    is_own_call: bool,
 }
 
 impl OpenAttempt {
@@ -91,6 +97,9 @@ impl OpenAttempt {
     ) {
         if self.number > 1 {
             headers.insert(ATTEMPT, HeaderValue::from(self.number));
+        }
+        if self.is_own_call {
+            headers.insert(&OWN_CALL, HeaderValue::from_static("1"));
         }
         if let Some(deadline) = deadline {
             Deadline::write(deadline.left().unwrap_or_default(), headers);
@@ -139,6 +148,7 @@ impl<'a> AttemptLog<'a> {
             met_mesh: false,
             waited: None,
             in_drain: None,
+            is_second_round: false,
         };
 
         if plan.limits.deadline.is_some_and(Deadline::has_passed) {
@@ -165,6 +175,18 @@ impl<'a> AttemptLog<'a> {
     /// Returns where the next attempt goes.
     pub(super) fn target(&self) -> &CallTarget<'a> {
         &self.target
+    }
+
+    /// Returns the target with the limits for an attempt that has begun.
+    ///
+    /// The connect timeout is short so that a call can go elsewhere. A busy endpoint has a host that
+    /// runs and an accept queue that is full, so a call with no other choice had better wait there.
+    pub(super) fn target_of(&self, attempt: &OpenAttempt) -> CallTarget<'a> {
+        let mut target = self.target;
+        if self.is_second_round && attempt.picked.endpoint().is_busy {
+            target.connect_timeout = target.connect_timeout.saturating_mul(BUSY_CONNECT_TIMEOUTS);
+        }
+        target
     }
 
     /// Returns the number of attempts so far.
@@ -260,13 +282,18 @@ impl<'a> AttemptLog<'a> {
     #[cold]
     async fn pick_in_restart(&mut self, refused: Refused) -> Option<Box<PickGuard>> {
         let balancer = self.target.balancer;
-        if self.plan.waits_for_restart() && balancer.is_restarting() {
+        while self.plan.waits_for_restart() && balancer.is_restarting() {
             let next = until_callable(balancer, &self.plan.limits, refused).await;
             self.waited = Some(next.as_ref().map(drop).map_err(|error| *error));
 
-            if let Ok(Next::Draining(member)) = next {
-                self.in_drain = Some(refused);
-                return self.pick_draining(member);
+            match next {
+                Ok(Next::Draining(member)) => {
+                    self.in_drain = Some(refused);
+                    return self.pick_draining(member);
+                }
+                // The new instance may drain too by the time that this call has its turn.
+                Ok(Next::Restarted) => {}
+                Err(_) => break,
             }
         }
         // A restart may also have ended since the first pick.
@@ -299,7 +326,8 @@ impl<'a> AttemptLog<'a> {
         self.target.balancer.note_refusal_in_drain();
 
         self.skipped = self.begun;
-        self.start_new_round();
+        self.tried.clear();
+        self.unsent = 0;
         self.failed.clear();
         self.reason = Reason::NoEndpoint;
         self.pick_in_restart(refused).await
@@ -314,8 +342,12 @@ impl<'a> AttemptLog<'a> {
                 request = request.prefer_other_zone();
             }
             // The error is not needed: `take_error` describes why no endpoint was available.
-            let Ok(mut picked) = self.target.balancer.pick(&request) else {
-                break;
+            let mut picked = match self.target.balancer.pick(&request) {
+                Ok(picked) if !picked.stats().is_unreachable() => picked,
+                picked => match self.last_resort_or(picked.ok()) {
+                    Some(picked) => picked,
+                    None => break,
+                },
             };
 
             let Err(cause) = self.check_limits(&mut picked, &request) else {
@@ -332,6 +364,27 @@ impl<'a> AttemptLog<'a> {
         // The target may have lost its last endpoint since the rules chose it, or have no capacity.
         let is_first_pick = self.begun == 0 && (self.failed.is_empty() || long_queues > 0);
         is_first_pick.then(|| self.pick_in_next_target()).flatten()
+    }
+
+    /// Prefers a busy or silent endpoint to healthy ones that cannot be reached, unless the call can
+    /// fail over. A registry without a leader may list a stopped instance as healthy for long.
+    #[cold]
+    fn last_resort_or(&self, unreachable: Option<PickGuard>) -> Option<PickGuard> {
+        // Only this call can show that the endpoint is back.
+        if (unreachable.as_ref()).is_some_and(|picked| picked.stats().is_on_trial()) {
+            return unreachable;
+        }
+
+        let balancer = self.target.balancer;
+        let last_resort = balancer.last_resort(&self.tried);
+        let Some(member) = last_resort.filter(|_| self.next_target().is_none()) else {
+            return unreachable;
+        };
+
+        if let Some(picked) = unreachable {
+            picked.release();
+        }
+        Some(balancer.hold(member))
     }
 
     /// Fails if the picked endpoint is above its maximum of calls in flight, or its queue is too
@@ -418,6 +471,7 @@ impl<'a> AttemptLog<'a> {
             let has_attempts = self.attempts() < self.plan.retry.attempts();
             let timed_out = timed_out.filter(|_| has_attempts)?;
             self.tried.retain(|key| *key != timed_out);
+            self.is_second_round = true;
             self.pick()
         })?;
         self.plan.destination.stats.retried();
@@ -465,6 +519,7 @@ impl<'a> AttemptLog<'a> {
     pub(super) fn start_new_round(&mut self) {
         self.tried.clear();
         self.unsent = 0;
+        self.is_second_round = true;
     }
 
     fn has_untried_endpoint(&self) -> bool {
@@ -514,6 +569,7 @@ impl<'a> AttemptLog<'a> {
         self.plan.destination.mesh.warn_of_plaintext(endpoint);
 
         OpenAttempt {
+            is_own_call: self.in_drain.is_some() && is_own(self.target.balancer, endpoint),
             picked,
             span,
             begun: Instant::now(),
@@ -538,7 +594,8 @@ impl<'a> AttemptLog<'a> {
             self.plan.await_certificate(member.endpoint()).await;
             let attempt = self.admit(attempt, None)?;
 
-            let opening = pin!(open(self.target, member).instrument(attempt.span.0.clone()));
+            let target = self.target_of(&attempt);
+            let opening = pin!(open(target, member).instrument(attempt.span.0.clone()));
 
             match Deadline::within(self.plan.limits.deadline, opening).await {
                 Some(Ok(opened)) => return Ok((opened, attempt)),

@@ -8,6 +8,7 @@ use http::header::UPGRADE;
 use http::request::Parts;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 
+use super::restart_wait::OWN_CALL;
 use crate::balance::{PickGuard, hash};
 use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::{Reason, Rejection};
@@ -182,13 +183,20 @@ pub(super) fn route_hash(route: &CallRoute, head: &Parts) -> u64 {
     hash
 }
 
-/// Returns that hash for a request that a server has received.
+/// Returns that hash for a request that a server has received. The server's calls to itself have routes
+/// of their own.
 #[must_use]
 pub fn served_route_hash<B>(request: &http::Request<B>) -> u64 {
     let (mut head, ()) = http::Request::new(()).into_parts();
     head.uri = request.uri().clone();
     let route = route_of(request.method(), request.uri(), request.headers());
-    route_hash(&route, &head)
+    let hash = route_hash(&route, &head);
+
+    if has_header(request.headers(), &OWN_CALL) {
+        !hash
+    } else {
+        hash
+    }
 }
 
 /// Returns whether a response is one of gRPC whose status comes in the trailers.

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderName;
 use tokio::time::{Instant, sleep_until};
 
 use super::destination::CallSource;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
+use crate::endpoint::Endpoint;
 use crate::load::PROBE_META;
 use crate::snapshot::Member;
 
@@ -20,6 +22,10 @@ const RESTART_WAITERS_MAX: usize = 1024;
 const POLL: Duration = Duration::from_millis(50);
 /// The time between two calls that leave. All at once would overflow the backlog of a new process.
 const SPACING: Duration = Duration::from_millis(2);
+
+/// Marks a call of a draining instance to itself. Its drain can then hold back the requests of others
+/// on the same route, and let in the calls for which these wait.
+pub(super) static OWN_CALL: HeaderName = HeaderName::from_static("callboard-own-call");
 
 /// Why a call has not got an instance although it was to wait for one.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
@@ -110,8 +116,7 @@ fn draining_instance(
     // wait for its own restart.
     let has_our_server = endpoint.meta().contains_key(PROBE_META);
     if !has_our_server || refused == Refused::Lost {
-        let source = balancer.owner::<Box<dyn CallSource>>();
-        let is_own = source.is_some_and(|source| source.has_registered(endpoint));
+        let is_own = is_own(balancer, endpoint);
         if is_own && instance.has_refused {
             return Err(WaitError::OwnDrain);
         }
@@ -126,4 +131,10 @@ fn draining_instance(
     };
     let is_callable = !instance.has_refused && (is_safe || instance.is_held_up);
     Ok(is_callable.then_some(instance.member))
+}
+
+/// Returns whether this process has registered an endpoint.
+pub(super) fn is_own(balancer: &Balancer, endpoint: &Endpoint) -> bool {
+    let source = balancer.owner::<Box<dyn CallSource>>();
+    source.is_some_and(|source| source.has_registered(endpoint))
 }

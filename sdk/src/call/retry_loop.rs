@@ -251,7 +251,7 @@ impl<T> RetryLoop<'_, T> {
             plan: self.plan,
             transport: self.transport,
             observer: self.observer,
-            target: *self.log.target(),
+            target: self.log.target_of(&open),
             classifier: self.classifier,
             sets_host: self.sets_host,
             // A hedge takes the attempt that a second send would need.

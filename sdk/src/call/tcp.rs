@@ -137,6 +137,13 @@ impl Connector {
         }
     }
 
+    /// Sets the time for one attempt to connect, in place of that of its settings.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings.pool.connect_timeout = timeout;
+        self
+    }
+
     /// Sets how long a connection stays usable after its instance was deregistered, went into
     /// maintenance or lost the tag, or a rule or a failover led elsewhere: 30 s by default. With the
     /// default only, it ends sooner when another instance has that tag. With [`Duration::MAX`],

@@ -161,6 +161,11 @@ impl EndpointLoad {
         self.mark().until_ms() > now_ms
     }
 
+    /// Reports whether a call has claimed the trial request that can end its ejection.
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.mark().has(EjectionMark::TRIAL)
+    }
+
     /// Reports whether it is ejected for failed calls, not for refused connections.
     #[inline]
     pub(crate) fn is_soft_ejection(&self) -> bool {

@@ -321,6 +321,19 @@ impl EndpointStats {
         self.load().is_ejected(now_ms)
     }
 
+    /// Reports whether it is ejected because a connection has failed.
+    #[inline]
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.failures_in_row() > 0
+            && self.is_ejected(self.clock().coarse())
+            && !self.load().is_soft_ejection()
+    }
+
+    /// Reports whether a call has claimed the trial request that can end its ejection.
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.load().is_on_trial()
+    }
+
     /// Counts a call that ended without an outcome.
     pub(crate) fn abandon(&self) {
         self.counts.abandoned.fetch_add(1, Relaxed);

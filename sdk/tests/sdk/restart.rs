@@ -126,12 +126,23 @@ async fn a_handler_of_the_draining_instance_reaches_its_own_service() {
 
 #[tokio::test]
 async fn a_drain_ends_although_some_handler_always_waits_for_its_own_service() {
+    tokio::join!(
+        drain_under_nested_load("/inner"),
+        drain_under_nested_load("/outer")
+    );
+}
+
+/// Each request from outside calls `inner_path` of its own service.
+async fn drain_under_nested_load(inner_path: &'static str) {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let own = caller(&client, "web", HttpSettings::default());
-    let outer = post(async move || {
+    let outer = post(async move |uri: http::Uri| {
+        if uri.query() == Some("depth=1") {
+            return "inner".to_owned();
+        }
         sleep(Duration::from_millis(200)).await;
-        call(&own, "/inner").await.unwrap()
+        call(&own, &format!("{inner_path}?depth=1")).await.unwrap()
     });
     let router = Router::new()
         .route("/outer", outer)
@@ -142,7 +153,7 @@ async fn a_drain_ends_although_some_handler_always_waits_for_its_own_service() {
     let load = async {
         loop {
             let outside = outside.clone();
-            tokio::spawn(async move { call(&outside, "/outer").await });
+            tokio::spawn(async move { call(&outside, "/outer?depth=0").await });
             sleep(Duration::from_millis(50)).await;
         }
     };

@@ -259,7 +259,61 @@ async fn no_call_reaches_the_program_that_has_taken_the_port_of_a_silent_instanc
         until_silent(&client).await;
         let stranger = socket.listen(8).unwrap().into_std().unwrap();
         assert!(!call().await);
+        let refusal = format!("{:?}", client.connect("db").await.err());
+        assert!(refusal.contains("another program may have"), "{refusal}");
         assert_eq!(stranger.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+}
+
+#[tokio::test]
+async fn a_silent_peer_is_called_while_the_healthy_one_refuses_but_no_former_primary() {
+    for is_peer in [true, false] {
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let open = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let registry = Registry::start();
+        let tag_of_b = if is_peer { "primary" } else { "replica" };
+        add(&registry, "a", open.local_addr().unwrap().port(), "primary");
+        add(
+            &registry,
+            "b",
+            closed.local_addr().unwrap().port(),
+            tag_of_b,
+        );
+
+        let client = registry.client().unwrap();
+        let balancer = client.balancer(PRIMARY, Policy::default()).unwrap();
+        client.connect(PRIMARY).await.unwrap();
+        assert!(registry.set_status("a", CheckStatus::Critical, EXPIRED));
+        if !is_peer {
+            set_tag(&registry, "b", "primary");
+        }
+        let only_b = async {
+            while called(&balancer) != "b" {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(MINUTE, only_b).await.unwrap();
+
+        // More calls than the retry budget covers.
+        for _ in 0..40 {
+            let reached = client.connect(PRIMARY).await;
+            let reached = reached.map(|stream| stream.endpoint().id().to_owned());
+            let expected = is_peer.then_some("a");
+            assert_eq!(reached.as_deref().ok(), expected, "{reached:?}");
+        }
+
+        let _back = closed.listen(128).unwrap();
+        let returned = async {
+            while !client
+                .connect(PRIMARY)
+                .await
+                .is_ok_and(|it| it.endpoint().id() == "b")
+            {
+                sleep(Duration::from_millis(200)).await;
+            }
+        };
+        timeout(MINUTE, returned).await.unwrap();
     }
 }
 

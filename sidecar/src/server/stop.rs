@@ -145,7 +145,7 @@ impl Stop<'_> {
             let directory = self.directory;
             let in_flight = || directory.inbound_in_flight() as usize;
             let time = deadline - Instant::now();
-            worker.gate.serve_on(time, in_flight).await;
+            worker.gate.serve_on(time, &in_flight).await;
         }
 
         port.cancel();

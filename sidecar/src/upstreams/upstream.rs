@@ -214,6 +214,9 @@ impl Upstream {
     /// Declares that this is the local application behind the inbound port.
     pub(crate) fn into_application(self, served: Option<Arc<ServedLog>>) -> Upstream {
         Upstream {
+            // The client of a TCP connection counts as connected already, and cannot go elsewhere. So it
+            // waits for a place in a full accept queue as long as a request does for its response.
+            connector: self.connector.timeout(self.timeouts.response_header),
             is_application: true,
             served,
             ..self

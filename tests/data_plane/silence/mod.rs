@@ -129,6 +129,38 @@ fn a_connection_to_the_only_instance_outlasts_one_timeout() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a full accept queue")]
+fn a_connection_waits_for_a_place_at_the_only_instance_while_that_is_busy() {
+    let node = Node::dev();
+    let [direct, behind] = [(); 2].map(|()| SilentHost::start());
+    let check = json!({"TCP": direct.address.to_string(), "Interval": "1s", "Timeout": "200ms",
+        "Status": "passing"});
+    let fields = json!({"Check": check});
+    register(&node.http, "db", "db", direct.address.port(), fields);
+    until_critical(&node.http, "db", "db");
+
+    let inbound = callboard_tests::port::free_port();
+    let settings = format!(
+        "upstreams = ['db=0,protocol=tcp']
+        timeouts.connect = '1s'
+        service = {{ name = 'cache', port = {} }}
+        inbound = {{ listen = '127.0.0.1:{inbound}', protocol = 'tcp' }}",
+        behind.address.port()
+    );
+    let sidecar = Sidecar::start(&node, &settings);
+    let ports = [sidecar.port("db"), ([127, 0, 0, 1], inbound).into()];
+    let mut clients = ports.map(|port| wait::until("the port", LIMIT, || Lines::open(port).ok()));
+
+    // Longer than three connect timeouts.
+    thread::sleep(Duration::from_secs(4));
+    serve(direct.into_listener(), "served");
+    serve(behind.into_listener(), "served");
+    for client in &mut clients {
+        assert_eq!(client.ask("?").unwrap(), "served");
+    }
+}
+
+#[test]
 fn a_silent_instance_is_given_up_when_another_service_registers_its_port() {
     let node = Node::dev();
     let port = application("same port");
