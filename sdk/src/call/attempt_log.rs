@@ -12,12 +12,12 @@ use http::{HeaderMap, HeaderValue, Method};
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-use super::classify::record_failure;
+use super::classify::{OWN_CALL, record_failure};
 use super::deadline::Deadline;
 use super::mesh_access::NeedsMutualTls;
 use super::plan::{CallPlan, CallTarget};
 use super::reported;
-use super::restart_wait::{Next, OWN_CALL, Refused, WaitError, is_own, until_callable};
+use super::restart_wait::{Next, Refused, WaitError, is_own, until_callable};
 use super::span::CallSpan;
 use super::telemetry;
 use crate::balance::{PickGuard, PickRequest};

@@ -6,9 +6,8 @@
 use callboard_proto::api::traffic::CallRoute;
 use http::header::UPGRADE;
 use http::request::Parts;
-use http::{HeaderMap, Method, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, Method, Response, StatusCode, Uri};
 
-use super::restart_wait::OWN_CALL;
 use crate::balance::{PickGuard, hash};
 use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::{Reason, Rejection};
@@ -17,6 +16,10 @@ use crate::net::{GRPC_STATUS, find_header, has_header, is_grpc};
 
 /// gRPC's status for an error of unknown kind.
 const UNKNOWN: u8 = 2;
+
+/// Marks a call of a draining instance to itself. Its drain can then hold back the requests of others
+/// on the same route, and let in the calls for which these wait.
+pub(super) static OWN_CALL: HeaderName = HeaderName::from_static("callboard-own-call");
 
 /// The rules that tell a success from a failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]

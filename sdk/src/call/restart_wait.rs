@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderName;
 use tokio::time::{Instant, sleep_until};
 
 use super::destination::CallSource;
@@ -22,10 +21,6 @@ const RESTART_WAITERS_MAX: usize = 1024;
 const POLL: Duration = Duration::from_millis(50);
 /// The time between two calls that leave. All at once would overflow the backlog of a new process.
 const SPACING: Duration = Duration::from_millis(2);
-
-/// Marks a call of a draining instance to itself. Its drain can then hold back the requests of others
-/// on the same route, and let in the calls for which these wait.
-pub(super) static OWN_CALL: HeaderName = HeaderName::from_static("callboard-own-call");
 
 /// Why a call has not got an instance although it was to wait for one.
 #[derive(Debug, Clone, Copy, thiserror::Error)]

@@ -178,7 +178,8 @@ fn in_any_mix_every_request_finishes_and_quick_ones_are_served() {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut loads = vec![plain(20, 200)];
         for _ in 0..random.usize(1..5) {
-            let (ms, every_ms) = (random.u64(100..6_000), random.u64(200..3_000));
+            let ms = random.u64(100..6_000);
+            let every_ms = random.u64(200..3_000);
             loads.push(match random.u8(..6) {
                 0 | 1 => plain(ms, every_ms),
                 2 | 3 => Load::Nested { ms, every_ms },
