@@ -18,7 +18,8 @@ sidecar's inbound port; `inbound-http2`; `two-hops`, the requests of `mixed` thr
 
 With `--instructions DIRECTORY`, the sidecars, the floor and HAProxy run under callgrind, and the table has their instructions,
 allocations and system calls for a request. That leaves out the work of the kernel, but also most of the noise. A sidecar that was built
-with `CARGO_PROFILE_RELEASE_STRIP=false` also gets a row for each layer: see account.py. The directory gets the profiles.
+with `--config profile.release.package.callboard-sidecar.strip=false` also gets a row for each layer: see account.py. The directory gets
+the profiles.
 """
 
 import argparse

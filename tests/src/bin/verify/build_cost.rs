@@ -24,8 +24,8 @@ const MOST_GROWTH: f64 = 1.1;
 type Row = (&'static str, f64);
 
 const INSTALL: &[Row] = &[
-    ("install --locked --path control --root .", 1330.0),
-    ("install --locked --path sidecar --root .", 541.0),
+    ("install --locked --path control --root .", 1293.0),
+    ("install --locked --path sidecar --root .", 166.0),
 ];
 
 const TEST: &[Row] = &[

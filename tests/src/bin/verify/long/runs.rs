@@ -196,10 +196,11 @@ pub(super) fn instructions() -> Outcome {
     install::all(&packages, &[])?;
 
     // With the names of the functions, the benchmark shows which layer has grown.
+    let keeps_names = "profile.release.package.callboard-sidecar.strip=false";
     run(cargo(&["build", "--release", "--target-dir", "target"])
         .args(["--package", "callboard-sidecar"])
         .args(["--package", "callboard-floor"])
-        .env("CARGO_PROFILE_RELEASE_STRIP", "false"))?;
+        .args(["--config", keeps_names]))?;
 
     let mut benchmark = Command::new("python3");
     benchmark
