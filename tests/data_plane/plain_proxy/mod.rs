@@ -108,7 +108,7 @@ fn run_worlds(seeds: &Mutex<impl Iterator<Item = u64>>, findings: &Mutex<Vec<(u6
 
         let found = match catch_unwind(|| stage::run(&world)) {
             Ok(results) => {
-                let verdict = verdict::judge(&world, &results);
+                let verdict = verdict::judge(&world, &results.ours, &results.plain);
                 let logs = if verdict.findings.is_empty() {
                     ""
                 } else {

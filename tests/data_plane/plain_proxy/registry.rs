@@ -53,8 +53,8 @@ impl Nodes {
         }
     }
 
-    /// Takes a node away, and brings it back at the end of the outage. Returns its host.
-    pub(super) fn suffer(&mut self, outage: Outage, lan: &Lan) -> usize {
+    /// Takes a node away, and brings it back at the end of the outage.
+    pub(super) fn suffer(&mut self, outage: Outage, lan: &Lan) {
         let host = match outage.node {
             Victim::OnHost(host) => host,
             Victim::Leader => self.leader(),
@@ -77,7 +77,6 @@ impl Nodes {
             Fault::Paused => node.process.signal(Signal::CONT),
             Fault::CutOff => lan.open_all(),
         }
-        host
     }
 
     fn leader(&self) -> usize {

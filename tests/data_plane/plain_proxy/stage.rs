@@ -18,8 +18,6 @@ const WARNINGS_SHOWN: usize = 8;
 pub(super) struct Results {
     pub(super) ours: Vec<Tally>,
     pub(super) plain: Vec<Tally>,
-    /// The host whose node was away.
-    pub(super) lost_host: Option<usize>,
     /// From the logs of the sidecars.
     pub(super) warnings: String,
 }
@@ -52,7 +50,7 @@ pub(super) fn run(world: &World) -> Results {
     plain.begin();
 
     let units = our_units.iter_mut().chain(&mut plain_units);
-    let lost_host = play_events(world, &lan, &mut nodes, units);
+    play_events(world, &lan, &mut nodes, units);
     let our_tallies = ours.tallies();
     let plain_tallies = plain.tallies();
 
@@ -69,27 +67,25 @@ pub(super) fn run(world: &World) -> Results {
     Results {
         ours: our_tallies,
         plain: plain_tallies,
-        lost_host,
         warnings,
     }
 }
 
-/// Each event has a thread, because a stop takes its own time on each side. Returns the host whose
-/// node was away.
+/// Each event has a thread, because a stop takes its own time on each side.
 fn play_events<'a>(
     world: &World,
     lan: &Lan,
     nodes: &mut Nodes,
     units: impl Iterator<Item = &'a mut Unit>,
-) -> Option<usize> {
+) {
     let end = Instant::now() + Duration::from_millis(world.length_ms);
     thread::scope(|scope| {
-        let outage = world.outage.map(|outage| {
+        if let Some(outage) = world.outage {
             scope.spawn(move || {
                 thread::sleep(Duration::from_millis(outage.at_ms));
-                nodes.suffer(outage, lan)
-            })
-        });
+                nodes.suffer(outage, lan);
+            });
+        }
 
         for unit in units {
             let Some(deployment) = unit.deployment else {
@@ -100,8 +96,7 @@ fn play_events<'a>(
                 unit.restart(Duration::from_millis(deployment.away_ms), end);
             });
         }
-        outage.map(|outage| outage.join().unwrap())
-    })
+    });
 }
 
 fn first_warnings(name: &str, log: &str) -> String {

@@ -2,13 +2,9 @@
 //! than chance explains, a clearly longer outage, or clearly slower transfers.
 //!
 //! Where HAProxy loses nothing and nothing restarts, one error or cut connection is a finding.
-//!
-//! One loss is intended. If the only instance restarts while its node is away, nothing tells callers
-//! whose port that is now. Their calls must then succeed again soon after the node is back.
 
 use std::cmp::Reverse;
 
-use super::stage::Results;
 use super::tally::Tally;
 use super::world::{Client, Habit, Route, Service, World};
 
@@ -23,15 +19,11 @@ pub(super) struct Verdict {
     pub(super) findings: Vec<String>,
 }
 
-pub(super) fn judge(world: &World, results: &Results) -> Verdict {
-    let Results { ours, plain, .. } = results;
+pub(super) fn judge(world: &World, ours: &[Tally], plain: &[Tally]) -> Verdict {
     let mut table = format!(
         "  {:<20}{:>14}{:>14}{:>18}{:>16}\n",
         "ours / HAProxy", "good", "failed", "longest gap, ms", "quickest, ms"
     );
-    if let Some(host) = results.lost_host {
-        table.insert_str(0, &format!("  The node of host {host} was away.\n"));
-    }
     let mut findings = Vec::new();
 
     let clients = (world.services.iter())
@@ -40,21 +32,13 @@ pub(super) fn judge(world: &World, results: &Results) -> Verdict {
         let name = format!("{} {}", service.name, client.route.name());
         let by_restarts = failures_by_restarts(world, service, client);
         let mut harms = harms(client, by_restarts, ours, plain);
-        table += &row(&name, ours, plain);
-
-        if let Some(unknown_ms) = unknown_port_ms(world, service, client, results.lost_host)
-            && ours.longest_gap_ms <= plain.longest_gap_ms + unknown_ms + LEEWAY_MS
-        {
-            for harm in harms.drain(..) {
-                table += &format!("      REFUSED, for an unknown port: {harm}\n");
-            }
-        }
 
         // Otherwise a fault of this test would let both sides fail alike, and pass.
         if plain.good == 0 && must_succeed(world, service, client) {
             harms.push("nothing succeeds through HAProxy, so nothing is compared".to_owned());
         }
 
+        table += &row(&name, ours, plain);
         for harm in harms {
             table += &format!("      WORSE: {harm}\n");
             findings.push(format!("{name}: {harm}"));
@@ -107,28 +91,6 @@ fn needed<'a>(world: &'a World, service: &'a Service, client: &Client) -> Vec<&'
     std::iter::once(service).chain(other).collect()
 }
 
-/// Whether the instance that restarts may be the only one that takes calls.
-fn may_be_alone(service: &Service) -> bool {
-    service.hosts.len() == 1 || matches!(service.habit, Habit::SmallQueue { .. })
-}
-
-/// For how long the registry cannot confirm the new process of an only instance that a client needs.
-fn unknown_port_ms(
-    world: &World,
-    service: &Service,
-    client: &Client,
-    lost_host: Option<usize>,
-) -> Option<u64> {
-    let outage = world.outage?;
-    let lost_host = lost_host?;
-    let unheard = needed(world, service, client)
-        .into_iter()
-        .filter(|needed| needed.hosts[0] == lost_host && may_be_alone(needed));
-
-    let restart_ms = unheard.filter_map(|it| Some(it.deployment?.at_ms)).min()?;
-    (outage.at_ms + outage.for_ms).checked_sub(restart_ms)
-}
-
 /// How many failures the restarts of a world can cost either side, by their timing alone.
 fn failures_by_restarts(world: &World, service: &Service, client: &Client) -> usize {
     let mut failures = 0;
@@ -136,11 +98,13 @@ fn failures_by_restarts(world: &World, service: &Service, client: &Client) -> us
         let Some(deployment) = needed.deployment else {
             continue;
         };
+        let may_be_alone =
+            needed.hosts.len() == 1 || matches!(needed.habit, Habit::SmallQueue { .. });
 
         failures += if client.route.is_held() {
             // Each may be at the instance that ends.
             client.starts_ms.len()
-        } else if may_be_alone(needed) {
+        } else if may_be_alone {
             busiest_leeway(client, deployment.at_ms)
         } else {
             // One may arrive just as its connection closes.
